@@ -1,11 +1,11 @@
-//! Counts what this thread allocates, through the allocator that the whole program uses.
+//! A global allocator that counts this thread's allocations.
 
 #![allow(unsafe_code, reason = "an allocator is unsafe to implement; this one only counts")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-/// How often this thread has allocated or grown anything.
+/// The number of allocations and reallocations on this thread.
 pub fn count() -> u64 {
     COUNT.get()
 }
@@ -16,7 +16,7 @@ struct Counting;
 static COUNTING: Counting = Counting;
 
 thread_local! {
-    // It has no destructor and a constant start, so reading it never allocates.
+    // It has a constant initializer and no destructor, so reading it never allocates.
     static COUNT: Cell<u64> = const { Cell::new(0) };
 }
 
@@ -24,28 +24,28 @@ fn add() {
     COUNT.set(COUNT.get() + 1);
 }
 
-// SAFETY: every call is the system allocator's own, with the arguments that came.
+// SAFETY: every call is forwarded to the system allocator with unchanged arguments.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         add();
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         add();
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.alloc_zeroed(layout) }
     }
 
     unsafe fn realloc(&self, memory: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
         add();
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.realloc(memory, layout, bytes) }
     }
 
     unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.dealloc(memory, layout) }
     }
 }

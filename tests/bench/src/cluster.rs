@@ -2,28 +2,28 @@
 
 use coracle::{Index, NodeId, Ticks};
 
-/// One of the three, at whichever layer is measured.
+/// A cluster member, at whichever layer is measured.
 pub trait Member {
-    /// Takes a datagram from another.
+    /// Handles a datagram from another member.
     fn receive(&mut self, from: NodeId, datagram: &[u8]);
-    /// Does the next thing that is to be done. A datagram to send is left in `buffer`.
+    /// Performs the next pending action. A datagram to send is left in `buffer`.
     fn poll(&mut self, buffer: &mut [u8]) -> Polled;
-    /// Lets time pass.
+    /// Advances its time.
     fn tick(&mut self, elapsed: Ticks);
-    /// How long it may be left alone.
+    /// Ticks until its next timeout.
     fn next_timeout(&self) -> Option<Ticks>;
     /// Proposes a command.
     ///
     /// # Panics
-    /// When it is refused: here nothing is ever full.
+    /// If it is refused, which never happens in a benchmark.
     fn propose(&mut self, command: &[u8]);
-    /// Drops from the log what all have applied.
+    /// Drops the entries that all members have applied.
     fn compact(&mut self);
-    /// Whether it leads and takes proposals.
+    /// Whether it leads and accepts proposals.
     fn is_ready(&self) -> bool;
     /// The last entry applied.
     fn applied(&self) -> Index;
-    /// Panics when this member and another are not in the same state.
+    /// Panics unless both members are in the same state.
     fn assert_equal(&self, other: &Self);
 }
 
@@ -65,19 +65,19 @@ impl<M: Member> Member for Box<M> {
     }
 }
 
-/// What a member did when it was polled.
+/// The result of polling a member.
 pub enum Polled {
-    /// Nothing: there is nothing to do until something happens.
+    /// It has nothing to do.
     Idle,
-    /// Something that concerns no one else.
+    /// It did local work only.
     Worked,
-    /// It has this many bytes for a client.
+    /// It has a reply of this length for a client.
     Answers { length: usize },
-    /// It has this many bytes for another.
+    /// It has a datagram of this length for another member.
     Sends { to: NodeId, length: usize },
 }
 
-/// How much went from member to member.
+/// Traffic between members.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Traffic {
     /// Datagrams.
@@ -86,29 +86,29 @@ pub struct Traffic {
     pub bytes: u64,
 }
 
-/// The three.
+/// A cluster of three members.
 pub struct Cluster<M> {
     members: [M; MEMBERS],
-    /// Whether it has been given anything since it was last found idle.
+    /// Whether each member has had input since it was last idle.
     awake: [bool; MEMBERS],
     buffer: Box<[u8]>,
     traffic: Traffic,
     leader: usize,
-    /// How many clients were told something.
+    /// The number of replies to clients.
     pub answered: u64,
 }
 
 /// The ids of the members, each one more than its position.
 pub const IDS: [NodeId; MEMBERS] = [NodeId(1), NodeId(2), NodeId(3)];
 
-/// How many there are.
+/// The number of members.
 pub const MEMBERS: usize = 3;
 
-/// How many each has room for: more must cost nothing.
+/// Each member's capacity for members. Spare capacity must cost nothing.
 pub const ROOM: usize = if cfg!(feature = "roomy") { 32 } else { MEMBERS };
 
 impl<M: Member> Cluster<M> {
-    /// Three blank members that have formed a cluster, with a leader that takes proposals.
+    /// Forms a cluster from three blank members, and waits until its leader accepts proposals.
     pub fn form(members: [M; MEMBERS]) -> Self {
         let buffer = vec![0; usize::from(u16::MAX)].into_boxed_slice();
         let mut cluster = Self {
@@ -130,30 +130,30 @@ impl<M: Member> Cluster<M> {
         panic!("no leader after {MOST_TIMEOUTS} timeouts");
     }
 
-    /// The member that takes proposals.
+    /// The member that accepts proposals.
     pub fn leader(&mut self) -> &mut M {
         self.awake[self.leader] = true;
         &mut self.members[self.leader]
     }
 
-    /// A member that does not.
+    /// One of the followers.
     pub fn follower(&mut self) -> &mut M {
         &mut self.members[(self.leader + 1) % MEMBERS]
     }
 
-    /// What went from member to member so far.
+    /// The traffic between members so far.
     pub fn traffic(&self) -> Traffic {
         self.traffic
     }
 
-    /// Delivers and polls until nobody has anything to do.
+    /// Delivers and polls until all members are idle.
     pub fn drive(&mut self) {
         while let Some(at) = self.awake.iter().position(|awake| *awake) {
             self.drive_one(at);
         }
     }
 
-    /// Lets the same time pass for all.
+    /// Advances all members' time.
     pub fn pass(&mut self, elapsed: Ticks) {
         for member in &mut self.members {
             member.tick(elapsed);
@@ -161,13 +161,13 @@ impl<M: Member> Cluster<M> {
         self.awake = ALL;
     }
 
-    /// Drops from every log what all have applied.
+    /// Drops the entries that all members have applied, from every log.
     pub fn compact(&mut self) {
         self.members.iter_mut().for_each(M::compact);
     }
 
-    /// Lets heartbeats tell everybody what is committed, and panics unless all three are then in
-    /// the same state.
+    /// Lets heartbeats spread the commit index, and panics unless all members then have the same
+    /// state.
     pub fn assert_equal(&mut self) {
         for _timeout in 0..MOST_TIMEOUTS {
             let applied = self.leader().applied();
@@ -182,7 +182,7 @@ impl<M: Member> Cluster<M> {
         first.assert_equal(third);
     }
 
-    /// Polls one until it is idle; whom it has sent something is awake then.
+    /// Polls one member until it is idle, waking the receivers of its datagrams.
     #[inline]
     fn drive_one(&mut self, at: usize) {
         loop {
@@ -218,5 +218,5 @@ impl<M: Member> Cluster<M> {
 
 const ALL: [bool; MEMBERS] = [true; MEMBERS];
 
-/// A bound for what is a handful when all is well.
+/// A generous bound; a healthy cluster needs only a few.
 const MOST_TIMEOUTS: usize = 1000;

@@ -1,16 +1,16 @@
-//! The commands that are proposed: each differs from the one before in its number.
+//! The proposed commands, which differ only in a sequence number.
 
-/// The fewest bytes that a command has.
+/// The minimum length of a command.
 pub const MIN_BYTES: usize = NUMBER_BYTES;
 
-/// One command after the other, in one buffer.
+/// Generates successive commands in one buffer.
 pub struct Commands {
     bytes: Box<[u8]>,
     number: u64,
 }
 
 impl Commands {
-    /// Commands of so many bytes, at least [`MIN_BYTES`].
+    /// Creates a generator for commands of `bytes` bytes, at least [`MIN_BYTES`].
     pub fn new(bytes: usize) -> Self {
         assert!(bytes >= MIN_BYTES, "a command has at least {MIN_BYTES} bytes");
         Self { bytes: vec![b'x'; bytes].into_boxed_slice(), number: 0 }
@@ -24,13 +24,13 @@ impl Commands {
     }
 }
 
-/// A digest that costs next to nothing, so that it is the protocol that is measured. What it leaves
-/// out is compared at the end of a run.
+/// A very cheap digest, so that only the protocol is measured. The bytes that it skips are compared
+/// at the end of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Digest(u64);
 
 impl Digest {
-    /// Takes the number of a command in.
+    /// Mixes in a command's number.
     #[inline]
     pub fn add(&mut self, command: &[u8]) {
         let number = command.first_chunk().map_or(0, |number| u64::from_le_bytes(*number));

@@ -1,4 +1,4 @@
-//! What it costs to seal a datagram, and to open it.
+//! The cost of sealing and opening a datagram.
 
 use coracle::{
     Address, Destination, ENVELOPE_BYTES, ENVELOPE_FRONT, Envelope, Key, MEETING_BYTES, NodeId,
@@ -10,10 +10,10 @@ use crate::figures::{Figures, Measurement};
 
 type Member = Envelope<u8, 2, 1>;
 
-/// One member seals this many datagrams of this length, and another one opens them.
+/// Seals `operations` datagrams of this length on one member and opens them on another.
 ///
 /// # Panics
-/// When one does not arrive as it was.
+/// If a datagram does not arrive intact.
 pub fn datagrams(bytes: usize, operations: u64) -> Figures {
     let [mut one, mut two] = [1, 2].map(|id: u8| {
         let keys = [Key::Member([7; 32])];

@@ -1,4 +1,4 @@
-//! What is measured while commands run, and what comes out for each.
+//! Measurements of a run, and the resulting cost per command.
 
 use std::fmt;
 use std::time::Instant;
@@ -8,18 +8,18 @@ use cpu_time::ThreadTime;
 use crate::allocations;
 use crate::cluster::Traffic;
 
-/// What one command costs.
+/// The cost of one command.
 #[derive(Clone, Copy, Debug)]
 pub struct Figures {
     /// Processor time, in nanoseconds.
     pub cpu_ns: f64,
-    /// Time on the wall, in nanoseconds.
+    /// Wall-clock time, in nanoseconds.
     pub wall_ns: f64,
     /// Allocations.
     pub allocs: f64,
     /// Datagrams between the nodes.
     pub msgs: f64,
-    /// Bytes in them, without those of UDP.
+    /// Their bytes, excluding UDP headers.
     pub wire: f64,
 }
 
@@ -31,7 +31,7 @@ impl fmt::Display for Figures {
     }
 }
 
-/// Where the clocks and counts stood when the measured phase began.
+/// The clocks and counters at the start of the measured phase.
 pub struct Measurement {
     wall: Instant,
     cpu: ThreadTime,
@@ -40,13 +40,13 @@ pub struct Measurement {
 }
 
 impl Measurement {
-    /// Begins.
+    /// Starts measuring.
     pub fn start(traffic: Traffic) -> Self {
         let allocations = allocations::count();
         Self { wall: Instant::now(), cpu: ThreadTime::now(), allocations, traffic }
     }
 
-    /// Ends, and divides by the number of commands.
+    /// Stops measuring, and divides by the number of commands.
     pub fn end(self, traffic: Traffic, operations: u64) -> Figures {
         let wall = self.wall.elapsed();
         let cpu = self.cpu.elapsed();

@@ -1,5 +1,5 @@
-//! What one command costs three nodes in one thread, with no network between them: each datagram is
-//! built into a buffer and handed to its receiver.
+//! Measures the cost of one command for three nodes in one thread, without a network: each datagram
+//! is encoded into a buffer and handed to its receiver.
 
 pub mod allocations;
 mod cluster;

@@ -1,17 +1,17 @@
-//! What one command costs: see `core-bench --help`.
+//! Measures the cost of one command: see `core-bench --help`.
 
 use clap::Parser;
 use coracle_bench::{Mode, Sealing, Setup, run};
 
-/// Three nodes in one thread, without a network: what one command costs
+/// Measures the cost of one command for three nodes in one thread, without a network
 ///
-/// Prints one line: processor time and time on the wall in nanoseconds, allocations, datagrams
+/// Prints one line: processor time and wall-clock time in nanoseconds, allocations, datagrams
 /// between the nodes and the bytes in them, each per command (or per tick, or per heartbeat round).
 /// Panics unless the three nodes end in the same state.
 #[derive(Parser)]
 #[command(version)]
 struct Arguments {
-    /// What is run
+    /// The workload
     mode: Mode,
     /// The length of a command; in the node modes the length of the value that a key is set to
     #[arg(value_parser = clap::value_parser!(u16).range(8..=1024))]

@@ -1,4 +1,4 @@
-//! The ways to run commands.
+//! The benchmark's workloads.
 
 use coracle::{Checksum, Seal, SessionId, Ticks};
 
@@ -10,44 +10,44 @@ use crate::node::NodeMember;
 use crate::raft::RaftMember;
 use crate::sealing::{Fast, Plain, Sealing};
 
-/// What is run.
+/// A workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Mode {
-    /// Raft: a command, and the next when the leader has applied it.
+    /// Raft: one command at a time, each after the leader has applied the last.
     One,
-    /// Raft: 64 commands, and the next 64 when the leader has applied them.
+    /// Raft: batches of 64 commands, each after the leader has applied the last.
     Batch64,
-    /// The same as one, through Node with the key-value command.
+    /// Like one, but through Node with the key-value command.
     NodeOne,
-    /// The same as batch64, through Node with the key-value command.
+    /// Like batch64, but through Node with the key-value command.
     NodeBatch64,
-    /// Node: 64 clients that each have a command under way.
+    /// Node: 64 clients, each with one command in flight.
     Clients64,
-    /// Node: 1000 clients that each have a command under way.
+    /// Node: 1000 clients, each with one command in flight.
     Clients1000,
     /// Raft: a follower's tick in which nothing is due.
     TickFollower,
-    /// Raft: a heartbeat and its answers, of a cluster with nothing else to do.
+    /// Raft: a heartbeat and its replies in an idle cluster.
     TickCluster,
-    /// A datagram is sealed with a key, and opened.
+    /// Seals a datagram with a key, and opens it.
     Envelope,
 }
 
-/// What is common to the three nodes.
+/// Settings shared by the three nodes.
 #[derive(Clone, Copy, Debug)]
 pub struct Setup {
     /// The length of a command, or of the value in a key-value command.
     pub bytes: usize,
     /// The largest datagram, in bytes.
     pub datagram: u16,
-    /// What ends each datagram.
+    /// The trailer of each datagram.
     pub sealing: Sealing,
 }
 
-/// Runs this many commands (or ticks, or rounds) and gives what one costs.
+/// Runs `operations` commands (or ticks, or rounds) and returns the cost of one.
 ///
 /// # Panics
-/// When anything is refused, or when the three nodes end in different states.
+/// If a request is refused, or the three nodes end in different states.
 pub fn run(mode: Mode, setup: &Setup, operations: u64) -> Figures {
     match setup.sealing {
         Sealing::Ser => run_with(mode, setup, Plain, operations),
@@ -72,8 +72,8 @@ fn run_with<S: Seal + Copy>(mode: Mode, setup: &Setup, seal: S, operations: u64)
     }
 }
 
-/// Proposes `batch` commands at a time and drives until the leader has applied them. The followers
-/// learn that with the next.
+/// Proposes `batch` commands at a time and drives until the leader has applied them. Followers
+/// learn of the commit with the next batch.
 fn commands<M: Member>(
     mut cluster: Cluster<M>,
     setup: &Setup,
@@ -105,7 +105,7 @@ fn commands<M: Member>(
     figures
 }
 
-/// So many clients send a command each, and the next when all have their answers.
+/// Each of `count` clients sends one command, and the next once all have their answers.
 fn clients<S: Seal + Copy>(setup: &Setup, seal: S, count: usize, operations: u64) -> Figures {
     let member = |id| Box::new(NodeMember::<S, 1024>::new(id, setup, seal));
     let mut cluster = Cluster::form(IDS.map(member));
@@ -113,7 +113,7 @@ fn clients<S: Seal + Copy>(setup: &Setup, seal: S, count: usize, operations: u64
     for client in 0..count {
         cluster.leader().open(client);
         cluster.drive();
-        // A session has the name of the entry that has opened it.
+        // A session's id is the index of the entry that opened it.
         sessions.push(SessionId(cluster.leader().applied().0));
     }
     let mut commands = Commands::new(setup.bytes);
@@ -154,11 +154,11 @@ fn heartbeats<M: Member>(mut cluster: Cluster<M>, operations: u64) -> Figures {
     figures
 }
 
-/// How often a leader is heard. A follower's ticks of one are far from any timeout.
+/// The heartbeat interval, so long that single ticks never reach a timeout.
 pub const HEARTBEAT: Ticks = Ticks(1_000_000_000);
 
-/// How many commands a batch has.
+/// Commands per batch.
 const BATCH: u64 = 64;
 
-/// How many commands lie between two compactions.
+/// Commands between two compactions.
 const COMPACT_EVERY: u64 = 1024;

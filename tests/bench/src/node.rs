@@ -1,4 +1,4 @@
-//! A member that is a whole node: sessions, storage that forgets, and the key-value store.
+//! A member that is a full `Node`, with sessions, volatile storage and the key-value store.
 
 use std::marker::PhantomData;
 
@@ -15,10 +15,10 @@ use crate::cluster::{Member, Polled, ROOM};
 use crate::mode::Setup;
 use crate::raft::{CLUSTER, Log, assert_logs_equal, protocol};
 
-/// The store of a node here, in arrays of its own.
+/// The key-value store, on the heap.
 type Store = Standard<Box<[u8]>, Box<[Slot]>>;
 
-/// What a node is made of here.
+/// The benchmark's platform.
 pub struct Bench<S>(PhantomData<S>);
 
 impl<S: Seal> Platform for Bench<S> {
@@ -30,11 +30,11 @@ impl<S: Seal> Platform for Bench<S> {
     type Address = NodeId;
 }
 
-/// A member at the layer of the node.
+/// A member at the `Node` layer.
 pub struct NodeMember<S: Seal, const CLIENTS: usize = 8> {
     node: Node<Bench<S>, ROOM, CLIENTS, CLIENTS>,
     seal: S,
-    /// The number of the last request of a client, and room for it.
+    /// The number of the last client request, and a buffer for it.
     asked: u64,
     request: Box<[u8]>,
 }
@@ -122,7 +122,7 @@ impl<S: Seal + Copy, const CLIENTS: usize> Member for NodeMember<S, CLIENTS> {
         }
     }
 
-    /// A node does that by itself.
+    /// A `Node` compacts automatically.
     fn compact(&mut self) {}
 
     fn is_ready(&self) -> bool {
@@ -155,9 +155,10 @@ impl coracle::Sink for Snapshot {
     }
 }
 
-/// How many keys are set, in turn. The store searches among them, and that is not what is measured.
+/// The number of keys, set in turn. It is small because key lookup is not what is measured.
 const KEYS: u8 = 16;
 
-/// Room for every key with the largest value many times over, so that the store seldom compacts.
+/// Capacity for every key with the largest value many times over, so that the store seldom
+/// compacts.
 const STORE_SLOTS: usize = 16;
 const STORE_BYTES: usize = 1 << 20;

@@ -1,4 +1,4 @@
-//! A member that is the bare protocol: its medium and its state machine cost nothing.
+//! A member that is a bare `Raft`, with storage and a state machine that cost nothing.
 
 use coracle::{
     Buffers, ClusterId, EntryKind, Index, NodeId, Options, Output, Raft, RoleName, Seal, Slot,
@@ -11,19 +11,19 @@ use crate::cluster::{IDS, Member, Polled, ROOM};
 use crate::command::Digest;
 use crate::mode::{HEARTBEAT, Setup};
 
-/// A log in boxed slices, of a size known when the program runs.
+/// A log in boxed slices, sized at run time.
 pub type Log = Buffers<Box<[u8]>, Box<[Slot]>>;
 
-/// The protocol as it is measured here.
+/// The `Raft` type under test.
 pub type Protocol<S> = Raft<Log, Xoshiro256PlusPlus, S, ROOM>;
 
-/// A member at the layer of the protocol.
+/// A member at the `Raft` layer.
 pub struct RaftMember<S> {
     raft: Protocol<S>,
     state: Digest,
 }
 
-/// A blank member. Everything about it but its id is the same on all three.
+/// Creates a blank `Raft`. The three differ only in their ids.
 pub fn protocol<S: Seal>(id: NodeId, setup: &Setup, seal: S) -> Protocol<S> {
     let mut options = Options::new(CLUSTER, id, Timing::from_heartbeat(HEARTBEAT));
     options.datagram = setup.datagram;
@@ -113,13 +113,13 @@ impl<S: Seal> Member for RaftMember<S> {
     }
 }
 
-/// Whether it leads and its first entry has committed: only then does it take proposals.
+/// Whether it leads and its first entry has committed, so that it accepts proposals.
 pub fn is_ready<S: Seal>(raft: &Protocol<S>) -> bool {
     let last = raft.last().index;
     raft.role() == RoleName::Leader && last != Index::ZERO && raft.commit() == last
 }
 
-/// Panics when two members differ in what they have applied, or in an entry that both still have.
+/// Panics if two members differ in their applied index, or in an entry that both still have.
 pub fn assert_logs_equal<S: Seal>(one: &Protocol<S>, other: &Protocol<S>) {
     assert_eq!(one.commit(), other.commit(), "the same is committed");
     assert_eq!(one.applied(), other.applied(), "the same is applied");
@@ -139,9 +139,9 @@ pub fn assert_logs_equal<S: Seal>(one: &Protocol<S>, other: &Protocol<S>) {
     assert_eq!(compared, one.last().index.since(first.previous()), "every entry was compared");
 }
 
-/// Any will do.
+/// An arbitrary cluster id.
 pub const CLUSTER: ClusterId = ClusterId(0xbe9c_4000);
 
-/// Enough for what lies between two compactions, however large the commands.
+/// Enough for all entries between two compactions, at any command size.
 const LOG_BYTES: usize = 4 << 20;
 const LOG_SLOTS: usize = 1 << 12;

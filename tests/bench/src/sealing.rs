@@ -1,23 +1,22 @@
-//! What ends each datagram: nothing, or one checksum computed in one of two ways.
+//! The trailer of each datagram: none, or the checksum in one of two implementations.
 //!
-//! In all of them every message is encoded by its sender and decoded by its receiver; coracle has no
-//! other form of a message.
+//! Every variant encodes and decodes each message, since coracle has no in-memory message path.
 
 use coracle::Seal;
 
 /// How datagrams are sealed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Sealing {
-    /// Every message is encoded and decoded, without a seal. There is nothing simpler to measure:
-    /// in coracle a message has no other form
+    /// Encode and decode every message, without a checksum. This is the minimum: coracle always
+    /// encodes messages
     Ser,
-    /// And with the checksum that the core brings, four bytes by one table
+    /// Add the core's four-byte, table-driven checksum
     Sealed,
-    /// And with the same checksum by the processor's own instructions, as a host computes it
+    /// Add the same checksum using processor instructions, as a host does
     Fast,
 }
 
-/// Seals nothing and takes everything, to tell the protocol's cost from the checksum's.
+/// Adds no seal and accepts everything, to separate the protocol's cost from the checksum's.
 #[derive(Clone, Copy, Debug)]
 pub struct Plain;
 
@@ -35,7 +34,7 @@ impl Seal for Plain {
     }
 }
 
-/// The checksum of [`coracle::Checksum`], fast.
+/// A faster implementation of [`coracle::Checksum`].
 #[derive(Clone, Copy, Debug)]
 pub struct Fast;
 

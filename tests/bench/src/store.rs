@@ -1,4 +1,4 @@
-//! Commands to stores that hold many keys: see `store-bench --help`, and `tests/bench/store`.
+//! Benchmarks stores that hold many keys: see `store-bench --help` and `tests/bench/store`.
 
 use std::any::Any;
 use std::time::{Duration, Instant};
@@ -10,17 +10,17 @@ use coracle_machines::store::{self, Capacity, Life, List, Operation, Value};
 use coracle_machines::{Command, LIMIT_BYTES, Machine, Number, Response, Slot, Standard};
 use coracle_store::Store;
 
-/// Fills a store with keys, then does one kind of command to them, anywhere among them
+/// Fills a store with keys, then runs one kind of command on keys spread across it
 ///
-/// Prints how long the slowest command has taken. `tests/bench/store` counts their instructions.
+/// Prints the duration of the slowest command. `tests/bench/store` counts their instructions.
 #[derive(Parser)]
 #[command(version)]
 struct Arguments {
     /// The store
     store: Which,
-    /// What is done
+    /// The workload
     work: Work,
-    /// How many keys there are at first
+    /// The initial number of keys
     #[arg(value_parser = clap::value_parser!(u64).range(1..=1 << 24))]
     keys: u64,
     /// How many commands, at most one for each key
@@ -30,9 +30,9 @@ struct Arguments {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Which {
-    /// That of `coracle_machines::Machine`, in an arena that gets as full as it may be
+    /// `coracle_machines::Machine`, in an arena filled to its limit
     Machine,
-    /// That of the program: `coracle_store::Store`
+    /// The program's `coracle_store::Store`
     Host,
 }
 
@@ -48,18 +48,18 @@ enum Work {
     Delete,
     /// Deletes a key and sets a new one, in turn
     Churn,
-    /// Sets keys for a while, and lets each end when the next one is set. Only hosts do that
+    /// Sets keys with a TTL, each expiring when the next is set. Host store only
     Expire,
-    /// Sets a key while a snapshot is written that was taken before. Only hosts do that
+    /// Sets a key while an earlier snapshot is being written. Host store only
     Snapshot,
 }
 
-/// What is done to a store.
+/// The store operations under test.
 trait Keys {
     fn set(&mut self, key: &[u8], value: &[u8]);
     fn delete(&mut self, key: &[u8]);
     fn set_for_a_while(&mut self, key: &[u8], value: &[u8]);
-    /// Takes a snapshot, which takes the place of the one before.
+    /// Takes a snapshot, replacing the previous one.
     fn freeze(&mut self);
 }
 
@@ -77,10 +77,10 @@ fn main() {
 }
 
 fn run(store: &mut impl Keys, work: Work, keys: u64, commands: u64) -> Duration {
-    // New keys will come between them.
+    // Leave gaps for new keys.
     (0..keys).for_each(|number| store.set(&key(2 * number), &VALUE));
     (keys..REMEMBERED).for_each(|number| store.set(&key(2 * (number % keys)), &VALUE));
-    // Without a factor in common with the number of keys, it leads to each of them once.
+    // A step coprime to the number of keys visits each key once.
     let step = (keys * 5 / 8 + 1..).find(|step| common_factor(*step, keys) == 1).unwrap_or(1);
     let mut slowest = Duration::ZERO;
     for turn in 0..commands {
@@ -106,7 +106,7 @@ fn run(store: &mut impl Keys, work: Work, keys: u64, commands: u64) -> Duration 
     slowest
 }
 
-/// What is counted is what runs in here.
+/// Only instructions inside this function are counted.
 #[inline(never)]
 fn measured(work: &mut dyn FnMut()) {
     work();
@@ -122,7 +122,7 @@ fn common_factor(one: u64, other: u64) -> u64 {
 
 type Boxed = Standard<Box<[u8]>, Box<[Slot]>>;
 
-/// A machine that has room for so many keys, and for nothing else.
+/// A machine with capacity for exactly `keys` keys.
 fn machine(keys: u64) -> Boxed {
     let keys = usize::try_from(keys).expect("so many fit");
     let arena = (keys * (4 + size_of::<u64>() + VALUE.len()) + CHANGE).div_ceil(7) * 8;
@@ -217,7 +217,7 @@ impl Sink for Frozen {
 }
 
 const VALUE: [u8; 16] = [0; 16];
-/// After this number of changes, hosts forget one for each that comes.
+/// After this many changes, a host's history drops one for each new one.
 const REMEMBERED: u64 = 70_000;
-/// How much longer and shorter than that others are.
+/// How many bytes longer or shorter resized values are.
 const CHANGE: usize = 8;

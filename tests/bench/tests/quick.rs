@@ -1,4 +1,4 @@
-//! What every mode must hold, on runs that are short.
+//! Short runs that check every mode.
 
 use coracle_bench::{Figures, Mode, Sealing, Setup, run};
 

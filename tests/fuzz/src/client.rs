@@ -1,4 +1,5 @@
-//! Any answers arrive at a client. It takes one only while it has asked, and each operation ends once.
+//! Feeds arbitrary replies to a client. It must accept one only while a request is pending, and
+//! complete each operation once.
 
 use coracle::message::{Answer, Message, Reply};
 use coracle::wire::{self, Header, Route};
@@ -10,10 +11,10 @@ use crate::input::{Input, address, forge};
 
 type Asking = Client<u8, Checksum, RandomFn<fn() -> u64>, 3, 128>;
 
-/// Each byte is an operation, a span of time or an answer.
+/// Each byte selects an operation, a delay or a reply.
 ///
 /// # Panics
-/// When an operation ends that was not begun, or an answer is taken that nobody has asked for.
+/// If an operation completes that was not started, or an unrequested reply is accepted.
 pub fn run(bytes: &[u8]) {
     let mut input = Input(bytes);
     let servers = [1, 2, 3].map(Server::new);
@@ -58,7 +59,7 @@ pub fn run(bytes: &[u8]) {
     }
 }
 
-/// The address of an answer to this request.
+/// The header of a reply to this request.
 fn answer_to(request: &[u8]) -> Vec<u8> {
     let (header, _) = wire::decode(request, &Checksum).expect("a client's request can be read");
     let Route::Client(route) = header.route else { panic!("a client speaks as a client") };

@@ -1,4 +1,5 @@
-//! Bytes choose what happens next to a cluster of three. The invariants are those of the search.
+//! The input selects the events in a cluster of three, which is checked against the search's
+//! invariants.
 
 use std::sync::OnceLock;
 
@@ -8,10 +9,10 @@ use coracle_search::member::Settings;
 use coracle_search::start::Start;
 use coracle_search::world::{Left, World};
 
-/// The first byte chooses where it begins, and each other one an event.
+/// The first byte selects the starting state, and each later byte an event.
 ///
 /// # Panics
-/// When an invariant is broken; the run is in the message.
+/// If an invariant is broken; the message lists the run.
 pub fn run(bytes: &[u8]) {
     let Some((first, rest)) = bytes.split_first() else { return };
     let (mut atlas, start) = starts()[usize::from(*first) % 4].clone();

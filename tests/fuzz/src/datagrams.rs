@@ -1,6 +1,5 @@
-//! Datagrams with any content arrive at a member that leads, follows or stands. What it says of itself must go on to
-//! hold, whatever it was told: it takes back nothing that it has stored or committed, and says nothing before it is
-//! stored.
+//! Feeds arbitrary datagrams to a leader, follower or candidate. Whatever it receives, it must
+//! never drop what it has stored or committed, or report state before storing it.
 
 use std::sync::OnceLock;
 
@@ -9,10 +8,10 @@ use coracle_search::start::members;
 
 use crate::input::{Input, address, forge};
 
-/// The first byte chooses the member. Then each datagram has a byte that says what it is like.
+/// The first byte selects the member. Each datagram then starts with a byte that selects its form.
 ///
 /// # Panics
-/// When the member does what it must not.
+/// If the member breaks one of these rules.
 pub fn run(bytes: &[u8]) {
     let mut input = Input(bytes);
     let (members, addresses) = cluster();
@@ -40,7 +39,7 @@ pub fn run(bytes: &[u8]) {
 
 type Cluster = ([Member; NODES], [Vec<Vec<u8>>; NODES]);
 
-/// Members of a cluster that has formed, and how each of them is addressed by the others.
+/// The members of a formed cluster, and the headers that the others use for each.
 fn cluster() -> &'static Cluster {
     static CLUSTER: OnceLock<Cluster> = OnceLock::new();
     CLUSTER.get_or_init(|| {
@@ -52,7 +51,7 @@ fn cluster() -> &'static Cluster {
                 let mut sent = busy[place].step(Event::Wait, false).expect("all is well").sent;
                 while let Some((to, datagram)) = sent.pop() {
                     let known = address(&datagram).to_vec();
-                    // Only the numbers differ, which are chosen anew.
+                    // Headers differ only in their numbers, which are replaced anyway.
                     let has = addresses[to].iter().any(|it| it[9..] == known[9..]);
                     if !has {
                         addresses[to].push(known);

@@ -1,5 +1,6 @@
-//! A node's directory was changed while the node was off. One short change is noticed, or does no harm. Whatever else
-//! was done, what is read once is read again, and a node that takes it has exactly that.
+//! Corrupts a stopped node's directory. A single short change must be detected or harmless. After
+//! any other change, reopening must give the same state, and a node that accepts it must hold
+//! exactly that.
 
 use std::sync::OnceLock;
 
@@ -10,10 +11,10 @@ use crate::fake::Fake;
 use crate::input::Input;
 use crate::script::{IDENTITY, Player, State, open, script};
 
-/// The first byte chooses a directory. Then each change has a byte that says what is done, and the number of a file.
+/// The first byte selects a directory. Each change then has a byte for its kind, and a file number.
 ///
 /// # Panics
-/// When a change is not noticed, or something is made of it that is not there.
+/// If a change goes undetected, or recovery invents data.
 pub fn run(bytes: &[u8]) {
     let mut input = Input(bytes);
     let (files, state) = &directories()[usize::from(input.byte()) % DIRECTORIES];
@@ -55,7 +56,7 @@ pub fn run(bytes: &[u8]) {
     start(&recovered);
 }
 
-/// A node that takes what was found has it, or refuses it.
+/// Checks that a node either holds exactly the recovered state or refuses it.
 fn start(recovered: &Recovered) {
     let options = Options::new(IDENTITY.cluster, IDENTITY.id, Timing::from_heartbeat(Ticks(10)));
     // On the heap, since a test's stack is small.
@@ -83,7 +84,7 @@ fn directories() -> &'static [(Fake, State); DIRECTORIES] {
                 player.act(&step).expect("there is room");
             }
             drop(player);
-            // A start ends all that was under way.
+            // Reopening completes any interrupted work.
             drop(open(&files).expect("the directory is whole"));
             let (_, recovered) = open(&files.copy()).expect("the directory is whole");
             let state = State::of(&files, &recovered);

@@ -1,5 +1,5 @@
-//! The flash of a node was changed while the node was off. One short change is noticed, or does no harm. Whatever else
-//! was done, a node that starts from it writes there as from any other.
+//! Corrupts a stopped node's flash. A single short change must be detected or harmless. After any
+//! other change, a node that starts from the flash must be able to write normally.
 
 use std::sync::Mutex;
 
@@ -11,10 +11,10 @@ use crate::nor::Nor;
 
 type Chip = Nor<1, 4, 256>;
 
-/// The first byte chooses what was written before. Then each change has its place and its bytes.
+/// The first byte selects the initial contents. Each change then has an offset and its bytes.
 ///
 /// # Panics
-/// When a change is not noticed, or writing goes on wrong.
+/// If a change goes undetected, or later writes go wrong.
 pub fn run(bytes: &[u8]) {
     let mut input = Input(bytes);
     let (written, state) = image(usize::from(input.byte()) % IMAGES);
@@ -23,7 +23,7 @@ pub fn run(bytes: &[u8]) {
     while let Some(kind) = input.next() {
         let at = input.word() % bytes.len();
         let run = input.run();
-        // Half of the bits of a mark decide, so a whole word that goes bad may hide what is behind it.
+        // A mark is decided by half of its bits, so a whole corrupt word may hide what follows it.
         is_short &= run.len() <= 1;
         for (byte, change) in bytes.iter_mut().skip(at).zip(run) {
             *byte = if kind % 2 == 0 { *byte ^ change } else { *change };
@@ -38,7 +38,7 @@ pub fn run(bytes: &[u8]) {
         assert_eq!(found, state, "a change is not noticed");
     }
     if found != state {
-        // The script does not know how another history goes on.
+        // The script cannot continue a different history.
         return;
     }
     let mut state = found;
@@ -51,7 +51,7 @@ pub fn run(bytes: &[u8]) {
     assert_eq!(State::of(&mut flash), state, "something is lost");
 }
 
-/// What is in the flash after runs of different lengths.
+/// The flash contents after runs of different lengths.
 fn image(number: usize) -> (Vec<u8>, State) {
     static ALL: Mutex<Vec<(Vec<u8>, State)>> = Mutex::new(Vec::new());
     let mut all = ALL.lock().expect("nobody has panicked there");

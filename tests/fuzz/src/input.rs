@@ -1,8 +1,8 @@
-//! Reads choices off a fuzzer's bytes.
+//! Reads choices from a fuzzer's input.
 
 use coracle::{Checksum, Seal};
 
-/// Bytes that become fewer. When there are none left, everything is zero or empty.
+/// The remaining input. Once it is exhausted, every read is zero or empty.
 pub struct Input<'a>(pub &'a [u8]);
 
 impl<'a> Input<'a> {
@@ -11,17 +11,17 @@ impl<'a> Input<'a> {
         self.take(1).first().copied().unwrap_or(0)
     }
 
-    /// The next byte; none at the end.
+    /// The next byte, or `None` at the end.
     pub fn next(&mut self) -> Option<u8> {
         self.take(1).first().copied()
     }
 
-    /// A number of two bytes.
+    /// A two-byte number.
     pub fn word(&mut self) -> usize {
         usize::from(self.byte()) << 8 | usize::from(self.byte())
     }
 
-    /// As many bytes as the next one says.
+    /// A slice prefixed by a length byte.
     pub fn run(&mut self) -> &'a [u8] {
         let length = usize::from(self.byte());
         self.take(length)
@@ -34,7 +34,7 @@ impl<'a> Input<'a> {
     }
 }
 
-/// A datagram with the address of another one, and this kind, number and body. The checksum is right.
+/// Builds a datagram from another's header and this kind, number and body, with a valid checksum.
 pub fn forge(address: &[u8], kind: u8, number: u8, body: &[u8]) -> Vec<u8> {
     let mut datagram = [address, body].concat();
     datagram[1] = datagram[1] & !KINDS | kind & KINDS;

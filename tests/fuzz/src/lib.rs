@@ -1,6 +1,6 @@
-//! Each module has a `run` that takes any bytes, does with them what its name says, and panics when something is
-//! wrong. `fuzz/` has them run by libFuzzer: `cargo +nightly fuzz run cluster`. `tests/corpora.rs` runs them with the
-//! bytes that were worth keeping, on any toolchain.
+//! Fuzz targets. Each module's `run` takes arbitrary bytes and panics if a check fails. `fuzz/`
+//! runs them under libFuzzer: `cargo +nightly fuzz run cluster`. `tests/corpora.rs` replays the
+//! saved corpora on any toolchain.
 
 #![forbid(unsafe_code)]
 #![allow(clippy::cast_possible_truncation, reason = "places and lengths are below 2^16 here")]
@@ -13,7 +13,7 @@ pub mod flash;
 mod input;
 pub mod sealed;
 
-// The imitations of files and of flash, and what is stored there, are those of the storages' own tests.
+// The fake files, fake flash and their contents come from the storages' own tests.
 #[allow(dead_code, reason = "the storages' own tests use the rest")]
 #[path = "../../../host/disk/tests/storage/fake.rs"]
 mod fake;
@@ -27,7 +27,7 @@ mod nor;
 #[path = "../../../host/disk/tests/storage/script.rs"]
 mod script;
 
-/// What takes any bytes.
+/// A fuzz target.
 pub type Target = fn(&[u8]);
 
 /// Every target, by its name.

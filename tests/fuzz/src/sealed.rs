@@ -1,5 +1,6 @@
-//! Sealed datagrams between three members are lost, doubled, changed and sent elsewhere, while time passes and members
-//! are started again. What is taken was sealed, for that member, and is taken once; nothing that was changed is.
+//! Loses, duplicates, modifies and redirects sealed datagrams between three members, while time
+//! passes and members restart. A member must accept only unmodified datagrams that were sealed for
+//! it, and each only once.
 
 use std::collections::HashSet;
 
@@ -15,9 +16,9 @@ const MEMBERS: usize = 3;
 struct Network {
     members: Vec<Envelope<u32, 4, 3>>,
     starts: u8,
-    /// All that was ever sent: from, to, and the bytes.
+    /// Every datagram sent: sender, receiver and bytes.
     sent: Vec<(usize, usize, Vec<u8>)>,
-    /// What was sealed and not taken yet, for the present process of its receiver.
+    /// Datagrams sealed for the receiver's current process and not yet accepted.
     open: HashSet<(usize, u32)>,
     texts: u32,
 }
@@ -25,7 +26,7 @@ struct Network {
 /// Each byte is an event.
 ///
 /// # Panics
-/// When something is taken that must not be.
+/// If a datagram is wrongly accepted.
 pub fn run(bytes: &[u8]) {
     let mut input = Input(bytes);
     let mut network = Network {
@@ -52,7 +53,7 @@ pub fn run(bytes: &[u8]) {
                 let opened = network.members[place].open(1, &mut input.run().to_vec());
                 assert!(!matches!(opened, Ok(Opened::Datagram(_))), "noise is taken");
             }
-            // The newest datagrams arrive, and all that answers them.
+            // Deliver the newest datagrams and their replies.
             _ => (0..4).for_each(|_| network.arrive(0, None, None)),
         }
     }
@@ -86,7 +87,7 @@ impl Network {
         }
     }
 
-    /// A datagram arrives, counted from the newest one: where it was sent to, or elsewhere; as it was, or changed.
+    /// Delivers the datagram that is `age` from the newest, optionally redirected or modified.
     fn arrive(&mut self, age: usize, elsewhere: Option<usize>, change: Option<(usize, u8)>) {
         let Some(last) = self.sent.len().checked_sub(1) else { return };
         let (from, to, mut bytes) = self.sent[last - age % (last + 1)].clone();

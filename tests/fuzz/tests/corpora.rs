@@ -1,4 +1,4 @@
-//! What the fuzzer has found worth keeping goes on to be well.
+//! Replays the saved corpora, which must keep passing.
 
 use std::path::Path;
 use std::thread;

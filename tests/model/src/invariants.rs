@@ -1,4 +1,4 @@
-//! What must hold after every step, over the whole history.
+//! The invariants, checked after every step against the whole history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -7,7 +7,7 @@ use crate::message::{BLANK, Configuration, Entry, Epoch, Kind, Member, members_o
 use crate::mistakes::Mistake;
 use crate::rules::{Effects, Process, Role, Rules};
 
-/// What was broken.
+/// A broken invariant.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Violation {
     /// Two entries were committed at one index of one epoch.
@@ -22,11 +22,11 @@ pub enum Violation {
     EpochReplaced,
     /// The members of a formation were never all blank at one moment (rule 3).
     NeverAllBlank,
-    /// Within the bound of rule 12, a process took a living epoch for dead (rule 9).
+    /// Within the bound of rule 12, a process declared a live epoch dead (rule 9).
     LivingDeclaredDead,
-    /// Within the bound of rule 12, nobody holds a command of the latest epoch any more.
+    /// Within the bound of rule 12, no process holds a command of the latest epoch any more.
     HeldByNobody,
-    /// The last one that held a command which was acknowledged forgot it (rule 9).
+    /// The last holder of an acknowledged command erased it (rule 9).
     LastCopyErased,
     /// One incarnation joined two epochs, or one twice (rule 1).
     JoinedTwice,
@@ -52,7 +52,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// What was committed at one index, and in which leader's term.
+/// The entry committed at each index, and the committing leader's term.
 type Committed = Vec<(Entry, u8)>;
 
 /// The history that the invariants need.
@@ -66,18 +66,18 @@ pub struct Ledger {
     serving: Vec<Epoch>,
     /// Epochs by their first commit.
     begun: Vec<Epoch>,
-    /// When each was blank: from, and until if it has joined.
+    /// When each incarnation became blank, and when it stopped being blank.
     blank: BTreeMap<Member, (u32, Option<u32>)>,
     joined: BTreeSet<Member>,
 }
 
 impl Ledger {
-    /// A process begins blank.
+    /// Records that a blank process started.
     pub fn born(&mut self, member: Member) {
         self.blank.insert(member, (self.now, None));
     }
 
-    /// A process is no more.
+    /// Records that a process ended.
     pub fn ended(&mut self, member: Member) {
         let now = self.now;
         self.blank.entry(member).and_modify(|(_, until)| *until = until.or(Some(now)));
@@ -112,10 +112,10 @@ impl Ledger {
         self.serving.len()
     }
 
-    /// Judges a process after its step.
+    /// Checks a process after its step.
     ///
     /// # Errors
-    /// What the step broke.
+    /// The invariant that the step broke.
     pub fn judge(
         &mut self,
         rules: &Rules,
@@ -124,7 +124,7 @@ impl Ledger {
         is_beyond: bool,
     ) -> Result<(), Violation> {
         if effects.formed || effects.joined {
-            // The same identity is judged by what comes of it, for a fair figure.
+            // Under this mistake, count only its consequences, so that its figure is comparable.
             let is_first = self.joined.insert(process.me);
             if !is_first && !rules.has(Mistake::SameIdentity) {
                 return Err(Violation::JoinedTwice);
@@ -151,7 +151,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// What clients were told of and nobody but this id, if any, holds: the places in the log.
+    /// The log indices of acknowledged commands that no process holds, other than `except`.
     fn missing(&self, epoch: Epoch, processes: &[Process], except: Option<u8>) -> Vec<usize> {
         let committed = self.committed.get(&epoch).map_or(&[][..], Vec::as_slice);
         let is_missing = |(index, (entry, _)): &(usize, &(Entry, u8))| {
@@ -165,10 +165,10 @@ impl Ledger {
         committed.iter().enumerate().filter(is_missing).map(|(index, _)| index).collect()
     }
 
-    /// Judges what is left of what clients were told, whatever rule 9 says of it.
+    /// Checks that acknowledged commands still have copies, independently of rule 9.
     ///
     /// # Errors
-    /// Within the bound, something is held by nobody; or the last copy is to be erased.
+    /// If a command has no copy within the bound, or its last copy is about to be erased.
     pub fn judge_copies(
         &mut self,
         rules: &Rules,

@@ -1,11 +1,11 @@
-//! A model of the protocol by which a cluster that stores nothing is safe.
+//! A model of the protocol that keeps a cluster without storage safe.
 //!
-//! [`rules`] is one process over an abstract Raft; [`world`] is all of them, and a network that
-//! remembers every message and delivers any of them at any time, any number of times. [`walk`] and
-//! [`search`] choose the steps, [`invariants`] judges each. [`mistakes`] are what must be found.
-//! Left out: pre-vote, quorum checks, leases, snapshots and time.
+//! [`rules`] models one process over an abstract Raft. [`world`] holds all processes and a network
+//! that keeps every message and delivers any of them at any time, any number of times. [`walk`] and
+//! [`search`] choose the steps, and [`invariants`] checks each. [`mistakes`] lists the bugs that
+//! must be found. Not modelled: pre-vote, quorum checks, leases, snapshots and time.
 //!
-//! [`sealed`] is another model: that of sealed datagrams.
+//! [`sealed`] is a separate model, of sealed datagrams.
 
 pub mod invariants;
 pub mod message;

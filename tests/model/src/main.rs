@@ -13,7 +13,7 @@ use coracle_model::search::{self, Bounds, Found, search};
 use coracle_model::walk::{Walk, first_start_walk, walk};
 use coracle_model::world::World;
 
-/// Walks through the protocol of a cluster that stores nothing, and judges every step.
+/// Runs random walks through the protocol of a cluster that stores nothing, and checks every step.
 #[derive(Parser)]
 struct Arguments {
     /// How many walks.
@@ -22,10 +22,11 @@ struct Arguments {
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// Search breadth-first instead: from blank, and n = 3 while it serves and while it replaces.
+    /// Search breadth-first instead: from blank nodes, and from a cluster of 3 that is serving or
+    /// replacing a member.
     #[arg(long)]
     exhaustive: bool,
-    /// How many states a search may see.
+    /// The maximum number of states in a search.
     #[arg(long, default_value_t = 400_000)]
     states: usize,
     /// Break a rule on purpose.
@@ -39,10 +40,10 @@ struct Arguments {
     /// Walk through first starts by a majority, of processes with disks.
     #[arg(long)]
     first_start: bool,
-    /// Walk through sealed datagrams and changes of keys instead; `--mistake` knows others there.
+    /// Walk through sealed datagrams and key changes instead; `--mistake` then takes other names.
     #[arg(long, conflicts_with_all = ["exhaustive", "first_start"])]
     sealed: bool,
-    /// With `--sealed`: change files of keys in any order, and print what does not hear what.
+    /// With `--sealed`: change key files in any order, and print which stages cannot hear which.
     #[arg(long, requires = "sealed", conflicts_with = "mistakes")]
     any_order: bool,
     /// Print the steps of one walk.

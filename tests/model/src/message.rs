@@ -1,27 +1,27 @@
-//! What processes say to each other, and what a log holds.
+//! Messages and log entries.
 
-/// The largest cluster that the model knows.
+/// The largest cluster that the model supports.
 pub const MEMBERS_MAX: usize = 5;
 
-/// One process: an id, and which life of it.
+/// One process: an id and its incarnation.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct Member {
-    /// The place in the list of ids.
+    /// The index in the list of ids.
     pub id: u8,
-    /// Never 0, which stands for nobody, or for whoever is there.
+    /// Never 0, which means no process or, as a destination, any process.
     pub incarnation: u8,
 }
 
 /// The incarnation of each id; 0 where there is none.
 pub type Members = [u8; MEMBERS_MAX];
 
-/// The members of its formation stand for an epoch; all zero is none.
+/// An epoch is identified by its founding members; all zero means none.
 pub type Epoch = Members;
 
 /// No epoch: the process is BLANK.
 pub const BLANK: Epoch = [0; MEMBERS_MAX];
 
-/// Who counts: two halves if joint.
+/// The voters: two halves if joint.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct Configuration {
     /// The members, or the old half.
@@ -43,7 +43,7 @@ impl Configuration {
     }
 }
 
-/// All that is in these members.
+/// Iterates over the members that are present.
 pub fn members_of(members: &Members) -> impl Iterator<Item = Member> + '_ {
     (0u8..)
         .zip(members)
@@ -51,38 +51,38 @@ pub fn members_of(members: &Members) -> impl Iterator<Item = Member> + '_ {
         .map(|(id, incarnation)| Member { id, incarnation: *incarnation })
 }
 
-/// What an entry is for.
+/// The kind of an entry.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub enum Kind {
-    /// A new leader's first.
+    /// A new leader's first entry.
     Noop,
-    /// A client's, by number.
+    /// A client's command, by number.
     Command(u8),
-    /// Who counts from here on.
+    /// A new configuration.
     Configuration(Configuration),
 }
 
 /// An entry of a log.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct Entry {
-    /// Its leader's.
+    /// The term of the leader that appended it.
     pub term: u8,
-    /// What it is for.
+    /// Its contents.
     pub kind: Kind,
 }
 
-/// What a process says about itself to a hello: BLANK, or IN an epoch.
+/// A process's reply to a hello: BLANK, or IN an epoch.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct Answer {
-    /// Who is there.
+    /// The responder's incarnation.
     pub incarnation: u8,
-    /// [`BLANK`], or where it is in.
+    /// Its epoch, or [`BLANK`].
     pub epoch: Epoch,
     /// Rule 8.
     pub hopeless: bool,
 }
 
-/// What a message says.
+/// The contents of a message.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub enum Body {
     /// Rule 2.
@@ -106,12 +106,12 @@ pub enum Body {
 /// A datagram.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct Message {
-    /// Who says it.
+    /// The sender.
     pub from: Member,
-    /// To whom; incarnation 0 is whoever is there.
+    /// The receiver; incarnation 0 matches any.
     pub to: Member,
-    /// The sender's, at the time.
+    /// The sender's epoch when it was sent.
     pub epoch: Epoch,
-    /// What it says.
+    /// The contents.
     pub body: Body,
 }

@@ -3,13 +3,13 @@
 /// A rule broken on purpose.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum Mistake {
-    /// Rule 1: a process that lost everything goes on under its old incarnation.
+    /// Rule 1: a process that lost everything keeps its old incarnation.
     SameIdentity,
-    /// Rule 1: a message to an earlier incarnation is taken.
+    /// Rule 1: a message to an earlier incarnation is accepted.
     DestinationUnchecked,
     /// Rule 3: a majority of blank nodes forms an epoch.
     MajorityFormation,
-    /// Rule 3: blank answers are enough, nobody is asked to accept.
+    /// Rule 3: blank answers suffice, without a round of acceptance.
     OneRoundFormation,
     /// Rule 5: the member is swapped by one entry, without a joint configuration.
     OneEntrySwap,
@@ -19,30 +19,30 @@ pub enum Mistake {
     LearnersCounted,
     /// Rule 5: the joint configuration is left before it is committed.
     JointLeftEarly,
-    /// Rule 6: of a joint configuration the new half alone counts.
+    /// Rule 6: only the new half of a joint configuration counts.
     NewHalfOnly,
     /// Rule 2: joining an epoch does not drop the evidence.
     EvidenceKept,
     /// Rule 2: an answer to an old question counts.
     AnyNonce,
-    /// Rule 4: a blank member takes no vote request.
+    /// Rule 4: a blank member ignores vote requests.
     BlankNeverVotes,
-    /// Rule 9: who resets forgets all but its incarnation.
+    /// Rule 9: a process that resets keeps its incarnation.
     ResetWithoutRedraw,
-    /// Rule 9: who holds clients' commands redraws where it should halt.
+    /// Rule 9: a process that holds clients' commands redraws instead of halting.
     HaltForgets,
-    /// Rule 9: who holds clients' commands, and whom its log does not name, redraws.
+    /// Rule 9: a process that holds clients' commands redraws if its log does not name it.
     UnnamedForgets,
-    /// First start: who is in an epoch comes back from its disk blank, and joins another.
+    /// First start: a process in an epoch restarts blank from its disk, and joins another.
     BindingForgotten,
-    /// First start: quorums are of those that are named with a life, and not of all ids.
+    /// First start: quorums count only the members with an incarnation, not all ids.
     QuorumOfThePresent,
-    /// First start: a disk is lost, and its node says again that this is the first start.
+    /// First start: a node that lost its disk claims a first start again.
     LostDiskStarts,
 }
 
 impl Mistake {
-    /// Each with its name on the command line.
+    /// Each mistake with its command-line name.
     pub const ALL: [(Self, &'static str); 18] = [
         (Self::SameIdentity, "same-identity"),
         (Self::DestinationUnchecked, "destination-unchecked"),
@@ -70,7 +70,7 @@ impl Mistake {
         matches!(self, Self::BindingForgotten | Self::QuorumOfThePresent | Self::LostDiskStarts)
     }
 
-    /// Whether nothing unsafe comes of it: votes that are not given elect nobody.
+    /// Whether it affects only liveness: withheld votes cannot elect a second leader.
     #[must_use]
     pub fn costs_only_service(self) -> bool {
         matches!(self, Self::BlankNeverVotes)

@@ -13,14 +13,14 @@ use crate::message::{
 };
 use crate::mistakes::Mistake;
 
-/// What one step leaves behind for the network and for the invariants.
+/// The effects of one step, for the network and the invariants.
 #[derive(Debug, Default)]
 pub struct Effects {
-    /// To be sent.
+    /// Messages to send.
     pub sent: Vec<Message>,
     /// An epoch was formed.
     pub formed: bool,
-    /// A blank process is in an epoch now.
+    /// A blank process joined an epoch.
     pub joined: bool,
     /// An election was won.
     pub elected: bool,
@@ -30,21 +30,21 @@ pub struct Effects {
     pub redraw: bool,
 }
 
-/// What is the same for all processes.
+/// Settings shared by all processes.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
     /// How many ids there are.
     pub members: u8,
-    /// What is broken on purpose.
+    /// The rule that is broken on purpose, if any.
     pub mistake: Option<Mistake>,
     /// Rule 9: Reset and not Halt.
     pub reset: bool,
-    /// All have disks and are told that this is the first start: a majority forms the epoch.
+    /// All processes have disks and the first-start option, so a majority forms the epoch.
     pub first_start: bool,
 }
 
 impl Rules {
-    /// Whether this is broken.
+    /// Whether this mistake is enabled.
     #[must_use]
     pub fn has(&self, mistake: Mistake) -> bool {
         self.mistake == Some(mistake)
@@ -57,18 +57,18 @@ impl Rules {
     }
 }
 
-/// What Raft calls a role.
+/// A Raft role.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum Role {
-    /// Also of a blank process.
+    /// Also the role of a blank process.
     Follower,
     /// Asks for votes.
     Candidate,
-    /// Won them.
+    /// Has won an election.
     Leader,
 }
 
-/// One process, and all that it loses in a restart.
+/// One process, with all the state that a restart loses.
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
 pub struct Process {
     /// Rule 1.
@@ -80,13 +80,13 @@ pub struct Process {
     pub log: Vec<Entry>,
     pub commit: u8,
     pub role: Role,
-    /// Who voted for this candidate.
+    /// The votes for this candidate.
     pub votes: BTreeSet<Member>,
-    /// What a leader knows to be in the logs of others.
+    /// A leader's match index for each other member.
     pub matched: BTreeMap<Member, u8>,
-    /// Rule 5: who is fed, and from which nonce on its acknowledgements count.
+    /// Rule 5: the learner, and the first nonce for which its acknowledgements count.
     pub learner: Option<(Member, u16)>,
-    /// Rule 2: the current round's.
+    /// Rule 2: the current round's nonce.
     pub nonce: u16,
     /// Rule 2: the answers to the current round.
     pub round: [Option<Answer>; MEMBERS_MAX],
@@ -94,7 +94,7 @@ pub struct Process {
     pub earlier: [Option<Answer>; MEMBERS_MAX],
     /// Rule 2: the last answer of each since evidence was dropped.
     pub seen: [Option<Answer>; MEMBERS_MAX],
-    /// Rule 3: what the coordinator has fixed, and who accepts.
+    /// Rule 3: the members that the coordinator has fixed, and those that have accepted.
     pub boot: Option<(Members, BTreeSet<Member>)>,
     /// Rule 9.
     pub halted: bool,
@@ -124,7 +124,7 @@ impl Process {
         }
     }
 
-    /// A process that goes on from its disk: all but what figure 2 calls persistent is gone.
+    /// The process after a restart from its disk, with only figure 2's persistent state.
     #[must_use]
     pub fn recovered(&self, nonce: u16) -> Self {
         let Self { me, epoch, term, vote, log, .. } = self.clone();
@@ -143,7 +143,7 @@ impl Process {
         }
     }
 
-    /// Takes a message to this id, of whatever age.
+    /// Handles a message to this id, of any age.
     pub fn receive(
         &mut self,
         rules: &Rules,

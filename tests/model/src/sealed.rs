@@ -1,10 +1,10 @@
-//! A model of sealed datagrams: processes with envelopes, files of keys that change, and a network
-//! that keeps everything, and delivers it when, where and as many times as it likes.
+//! A model of sealed datagrams: processes with envelopes, changing key files, and a network that
+//! keeps every datagram and delivers it at any time, to any process, any number of times.
 //!
 //! Nothing is encrypted: a mark is a value that only its maker could have made. [`process`] has the
-//! rules, [`world`] all processes and the network, [`walk`] chooses the steps, and [`judge`] says
-//! what they broke. Left out: a full table of clients, the hold of a datagram until its receiver is
-//! met, and clocks that differ.
+//! rules, [`world`] all processes and the network, [`walk`] chooses the steps, and [`judge`] checks
+//! them. Not modelled: a full client table, holding a datagram until the handshake completes, and
+//! clock drift.
 
 pub mod datagram;
 pub mod judge;

@@ -9,7 +9,7 @@ use coracle_model::sealed::world::{Step, file};
 
 use crate::Arguments;
 
-/// Returns whether all went as it should.
+/// Returns whether all checks passed.
 pub fn run(arguments: &Arguments) -> bool {
     let mistake = arguments.mistake.as_deref().map(|name| {
         SealMistake::named(name).unwrap_or_else(|| {

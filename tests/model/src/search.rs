@@ -1,4 +1,4 @@
-//! Breadth-first search: every state within so many steps.
+//! Breadth-first search of every state up to a given depth.
 
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -7,12 +7,12 @@ use crate::invariants::Violation;
 use crate::rules::{Role, Rules};
 use crate::world::{Step, World};
 
-/// What is left of the wild for a search to end.
+/// Bounds that keep a search finite.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     /// Steps from the start.
     pub depth: usize,
-    /// Different states; the search ends unfinished beyond it.
+    /// Distinct states; beyond this the search ends unfinished.
     pub states: usize,
     /// Restarts, in all.
     pub restarts: u8,
@@ -22,18 +22,18 @@ pub struct Bounds {
     pub commands: usize,
     /// Rounds of hellos, in all.
     pub rounds: u8,
-    /// A message arrives once or never, and not again: fewer states, and deeper ones.
+    /// Delivers each message at most once, which gives fewer states and a deeper search.
     pub once: bool,
 }
 
-/// What a search has seen.
+/// The result of a search.
 #[derive(Debug)]
 pub struct Found {
-    /// Different states.
+    /// Distinct states.
     pub states: usize,
-    /// All states within so many steps were seen.
+    /// The depth up to which all states were visited.
     pub depth: usize,
-    /// A shortest way to what is broken.
+    /// A violation and a shortest path to it.
     pub violation: Option<(Violation, Vec<Step>)>,
 }
 
@@ -44,10 +44,11 @@ struct Node {
     rounds: u8,
 }
 
-/// An epoch of all, led by 0, whose first command every member has; nothing is on its way.
+/// An epoch of all processes, led by 0, whose first command every member has. No message is in
+/// flight.
 ///
 /// # Errors
-/// What a step on the way breaks.
+/// If a step breaks an invariant.
 pub fn serving(rules: &Rules) -> Result<World, Violation> {
     let mut world = World::new(rules);
     settle(&mut world, rules, Step::Round(0))?;
@@ -61,10 +62,10 @@ pub fn serving(rules: &Rules) -> Result<World, Violation> {
     Ok(world)
 }
 
-/// The same, and the last member has restarted and is fed: the joint entry is next.
+/// Like `serving`, but the last member has restarted and caught up: the joint entry is next.
 ///
 /// # Errors
-/// What a step on the way breaks.
+/// If a step breaks an invariant.
 pub fn replacing(rules: &Rules) -> Result<World, Violation> {
     let mut world = serving(rules)?;
     world.step(rules, Step::Restart(rules.members - 1))?;
@@ -76,7 +77,7 @@ pub fn replacing(rules: &Rules) -> Result<World, Violation> {
     Ok(world)
 }
 
-/// Takes a step; all that follows arrives, and nothing stays on its way.
+/// Takes a step and delivers all resulting messages.
 fn settle(world: &mut World, rules: &Rules, step: Step) -> Result<(), Violation> {
     world.step(rules, step)?;
     let mut next = 0;

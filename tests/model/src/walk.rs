@@ -1,4 +1,4 @@
-//! Random walks: a wild phase in which anything may happen, then a fair one that must serve.
+//! Random walks: a wild phase with arbitrary steps, then a fair phase that must restore service.
 
 mod divided;
 mod first_start;
@@ -17,7 +17,7 @@ use crate::world::{Step, World};
 pub struct Chance(SplitMix64);
 
 impl Chance {
-    /// Begins with a seed.
+    /// Creates a generator from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(SplitMix64::seed_from_u64(seed))
@@ -33,22 +33,22 @@ impl Chance {
     }
 }
 
-/// How a walk went.
+/// The result of a walk.
 #[derive(Debug)]
 pub struct Walk {
-    /// What it broke, if anything.
+    /// The invariant that it broke, if any.
     pub violation: Option<Violation>,
     /// Its steps.
     pub trace: Vec<Step>,
-    /// Where it ended.
+    /// The final state.
     pub world: World,
     /// The rules, as the seed chose them.
     pub rules: Rules,
 }
 
-/// The wild phase takes up to as many steps.
+/// The maximum number of steps in the wild phase.
 const WILD: usize = 260;
-/// The fair phase: so many turns of each process.
+/// The number of turns of each process in the fair phase.
 const TURNS: u8 = 160;
 const RESTARTS_MAX: usize = 6;
 const TERM_MAX: u8 = 20;
@@ -163,7 +163,7 @@ impl Walk {
         self.deliver_from(next, |_| chance.below(10) < reliable)
     }
 
-    /// A process asks, and if it leads goes some way of a replacement; a vote may cut in.
+    /// A process starts a round and, if it leads, part of a replacement. An election may interrupt.
     fn replace(&mut self, id: u8, chance: &mut Chance) -> Result<(), Violation> {
         let reliable = 3 + chance.below(8);
         for part in 0..1 + chance.below(5) {
@@ -202,7 +202,7 @@ impl Walk {
         Ok(())
     }
 
-    /// A recent one, mostly.
+    /// Picks a message, usually a recent one.
     fn message(&self, chance: &mut Chance) -> usize {
         let count = self.world.network.len();
         match chance.below(4) {
@@ -211,8 +211,7 @@ impl Walk {
         }
     }
 
-    /// No restarts any more; all that is on its way arrives, once and in order. Rule 12:
-    /// service returns.
+    /// No more restarts; every message arrives once and in order. Service must return (rule 12).
     fn fair(&mut self, chance: &mut Chance) -> Result<(), Violation> {
         let members = self.rules.members;
         let id = u8::try_from(chance.below(usize::from(members))).expect("ids are few");
@@ -241,7 +240,7 @@ impl Walk {
             if whole && self.world.ledger.acknowledged() > acknowledged {
                 return Ok(());
             }
-            // An election time-out, whose length is random: nobody has heard a leader.
+            // An election timeout at a random process that has not heard a leader.
             let next = u8::try_from(chance.below(usize::from(members))).expect("ids are few");
             let leads = self.world.processes[usize::from(next)].role == Role::Leader;
             if Some(next) != down && !leads && heard & (1 << next) == 0 {
@@ -254,8 +253,8 @@ impl Walk {
         }
     }
 
-    /// Delivers all that is there, in order, and empties the network. Returns who took an append of
-    /// its term, one bit each.
+    /// Delivers all messages in order, and empties the network. Returns the bit set of processes
+    /// that received an append of their term.
     fn deliver_new(&mut self, down: Option<u8>) -> Result<u8, Violation> {
         let mut heard = 0;
         let mut next = 0;

@@ -7,39 +7,39 @@ use crate::message::{BLANK, Member, Message, members_of};
 use crate::mistakes::Mistake;
 use crate::rules::{Effects, Process, Rules};
 
-/// What can happen next.
+/// A step of the model.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum Step {
-    /// The message of this number arrives, not for the last time.
+    /// The message with this number arrives, and may arrive again.
     Deliver(usize),
     /// A process begins a round of hellos.
     Round(u8),
-    /// A process stands for election.
+    /// A process campaigns.
     Campaign(u8),
     /// A leader sends appends.
     Replicate(u8),
     /// A client's command reaches a process.
     Propose(u8),
-    /// A leader looks after its members.
+    /// A leader manages its membership.
     Manage(u8),
-    /// A process asks itself whether its epoch is dead.
+    /// A process checks whether its epoch is dead.
     Decide(u8),
     /// A process loses everything.
     Restart(u8),
-    /// All that is on its way is lost.
+    /// All messages in flight are lost.
     Forget,
 }
 
-/// One state of the whole.
+/// The state of the model.
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
 pub struct World {
     /// By id.
     pub processes: Vec<Process>,
-    /// All that was ever sent, each once.
+    /// Every message sent, without duplicates.
     pub network: Vec<Message>,
-    /// What the invariants remember.
+    /// The history for the invariants.
     pub ledger: Ledger,
-    /// More than rule 12 tolerates have been down or recovering at once.
+    /// Whether more processes than rule 12 tolerates have been down or recovering at once.
     pub is_beyond: bool,
     incarnations: u8,
     nonces: u16,
@@ -72,7 +72,7 @@ impl World {
         let is_ready = |process: &&Process| {
             let me = process.me;
             Some(me.id) != down
-                // One that a late datagram took elsewhere is lost to this epoch.
+                // A process that a late datagram drew into another epoch is lost to this one.
                 && (process.is_blank() || self.ledger.is_latest(process.epoch))
                 && configuration.halves().all(|half| half[usize::from(me.id)] == me.incarnation)
         };
@@ -81,7 +81,7 @@ impl World {
 
     /// Takes a step.
     ///
-    /// Returns whether anything could happen.
+    /// Returns whether the step was enabled.
     ///
     /// # Errors
     /// The invariant that the step broke.
@@ -152,7 +152,7 @@ impl World {
         self.ledger.born(me);
     }
 
-    /// A process with a disk is started again.
+    /// Restarts a process from its disk.
     fn recover(&mut self, rules: &Rules, id: u8) {
         if rules.has(Mistake::LostDiskStarts) {
             return self.restart(id, false);
@@ -169,7 +169,7 @@ impl World {
         Acting(&mut self.processes[usize::from(id)], &mut self.nonces)
     }
 
-    /// Whether anybody serves clients, and everybody who is up is READY (rules 7 and 12).
+    /// Whether clients are served and every running process is READY (rules 7 and 12).
     #[must_use]
     pub fn is_whole(&self, down: Option<u8>) -> bool {
         let Some(configuration) = self.ledger.current() else { return false };
@@ -179,13 +179,13 @@ impl World {
             && up.clone().all(|process| process.epoch != BLANK)
     }
 
-    /// Whether one has halted (rule 9).
+    /// Whether any process has halted (rule 9).
     #[must_use]
     pub fn has_halted(&self) -> bool {
         self.processes.iter().any(|process| process.halted)
     }
 
-    /// Whether one knows that nothing can come of its epoch (rule 8).
+    /// Whether any process considers its epoch hopeless (rule 8).
     #[must_use]
     pub fn has_hopeless(&self) -> bool {
         self.processes.iter().any(Process::is_hopeless)

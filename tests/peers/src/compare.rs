@@ -11,9 +11,9 @@ struct Report {
     cluster: Figures,
     floor: Figures,
     beside: Figures,
-    /// The cluster's rate by the floor's: the median of neighbouring turns.
+    /// The cluster's rate divided by the floor's, as the median over neighbouring turns.
     rate_ratio: f64,
-    /// The same by that of raft-rs.
+    /// The same ratio, relative to raft-rs.
     beside_ratio: f64,
 }
 

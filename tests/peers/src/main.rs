@@ -1,5 +1,5 @@
-//! Has a cluster of raft-rs, one of coracle and the floor without Raft take turns on this machine, with
-//! the same kind of clients: `cargo run --release [SECONDS]`, from this directory.
+//! Benchmarks raft-rs, coracle and plain UDP in turn, on one machine and with the same kind of
+//! clients. Run `cargo run --release [SECONDS]` in this directory.
 
 mod compare;
 mod node;

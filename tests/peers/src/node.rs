@@ -1,7 +1,8 @@
-//! A node of raft-rs in a loop of mio over UDP, in memory: what a program has to add to that library.
+//! An in-memory raft-rs node in a mio loop over UDP: the code that a program must add to that
+//! library.
 //!
-//! Everything that has arrived is taken before anything leaves. What clients have asked meanwhile is one
-//! proposal, so it costs one message to each follower, and each message is one datagram.
+//! All pending datagrams are read before any is sent. The client requests among them form one
+//! proposal, which costs one message to each follower. Each message is one datagram.
 
 use std::collections::{HashMap, VecDeque};
 use std::io::{self, ErrorKind};
@@ -20,11 +21,11 @@ use raft::eraftpb::{Entry, Message, MessageType};
 use raft::storage::MemStorage;
 use raft::{Config, RawNode, StateRole, Storage as _};
 
-/// What a node is told at its start.
+/// A node's command-line settings.
 pub struct Settings {
-    /// Its place among the members.
+    /// Its index among the members.
     pub place: usize,
-    /// The ports of all members. The first one is to lead.
+    /// The ports of all members. The first is the intended leader.
     pub ports: Vec<u16>,
     /// Bytes of a command.
     pub command: usize,
@@ -37,15 +38,15 @@ struct Node {
     wire: Wire,
     members: Vec<SocketAddr>,
     settings: Settings,
-    /// Commands that no message holds yet.
+    /// Commands not yet proposed.
     fresh: Vec<Entry>,
-    /// The clients that wait, in the order of their commands.
+    /// Waiting clients, in the order of their commands.
     waiting: VecDeque<Waiting>,
-    /// The replicated state: what each client has set last.
+    /// The replicated state: each client's last value.
     state: HashMap<u64, u64>,
 }
 
-/// A client's request begins with this, and so does its answer: who has asked, and what.
+/// The prefix of a request and of its answer, which identifies the client and the request.
 type Head = [u8; 16];
 
 struct Waiting {
@@ -62,7 +63,7 @@ struct Wire {
     outgoing: Vec<u8>,
 }
 
-/// Runs a node until its input ends. Each line of input is answered with what it has sent and received.
+/// Runs a node until its input ends. Answers each input line with its traffic counts.
 pub fn run(settings: Settings) -> io::Result<()> {
     let port = *settings.ports.get(settings.place).ok_or(ErrorKind::InvalidInput)?;
     let socket = std::net::UdpSocket::bind(loopback(port))?;
@@ -126,12 +127,13 @@ impl Node {
             id: settings.place as u64 + 1,
             heartbeat_tick: 1,
             election_tick: 10,
-            // Loopback takes datagrams of this length whole.
+            // Loopback carries datagrams of this length without fragmenting them.
             max_size_per_msg: 32 << 10,
             max_inflight_msgs: 1024,
             check_quorum: true,
             pre_vote: true,
-            // Followers learn with the next message what is committed: one less for each command.
+            // Followers learn the commit index from the next message, which saves one message per
+            // command.
             skip_bcast_commit: true,
             batch_append: true,
             ..Config::default()
@@ -149,13 +151,13 @@ impl Node {
         })
     }
 
-    /// Takes all that has arrived.
+    /// Reads all pending datagrams.
     fn receive(&mut self, incoming: &mut [u8]) {
         let leads = self.raft.raft.state == StateRole::Leader;
         while let Some((length, from)) = self.wire.receive(incoming) {
             let datagram = &incoming[..length];
             if self.members.contains(&from) {
-                // What cannot be read or comes too late is as good as lost.
+                // Treat malformed or late messages as lost.
                 if let Ok(message) = Message::parse_from_bytes(datagram) {
                     let _too_late = self.raft.step(message);
                 }
@@ -167,7 +169,7 @@ impl Node {
         }
     }
 
-    /// Proposes the commands that have come together.
+    /// Proposes the pending commands as one batch.
     fn propose(&mut self) {
         let count = self.fresh.len();
         if count == 0 {
@@ -178,7 +180,7 @@ impl Node {
         message.set_entries(std::mem::take(&mut self.fresh).into());
         let before = self.waiting.len() - count;
         if self.raft.step(message).is_err() {
-            // The clients ask again.
+            // The clients will retry.
             self.waiting.truncate(before);
             return;
         }
@@ -195,7 +197,7 @@ impl Node {
         }
     }
 
-    /// Does what raft-rs wants done, in the order that it asks for.
+    /// Processes a `Ready`, in the order that raft-rs requires.
     fn on_ready(&mut self) -> io::Result<()> {
         let mut ready = self.raft.ready();
         self.send(ready.take_messages())?;
@@ -234,7 +236,7 @@ impl Node {
         Ok(())
     }
 
-    /// Applies committed commands, and answers the clients whose commands they are.
+    /// Applies committed commands and answers their clients.
     fn apply(&mut self, entries: Vec<Entry>) {
         for entry in entries {
             if let Some((client, rest)) = entry.data.split_first_chunk()
@@ -256,7 +258,7 @@ impl Node {
         }
     }
 
-    /// Drops the front of a long log that all need no more, which is seldom.
+    /// Occasionally drops the entries of a long log that no member needs any more.
     fn compact(&mut self) -> io::Result<()> {
         let raft = &self.raft.raft;
         let held = raft.prs().iter().map(|(_, progress)| progress.matched).min();
@@ -278,7 +280,7 @@ impl Wire {
         Some(received)
     }
 
-    /// Whatever keeps a datagram from leaving is loss.
+    /// Sends a datagram, treating any error as loss.
     fn send(&self, to: SocketAddr, datagram: &[u8]) {
         self.traffic.called(1);
         self.traffic.sent(datagram.len());
@@ -286,7 +288,7 @@ impl Wire {
     }
 }
 
-/// As often as nodes of `coracle bench`.
+/// The same as in `coracle bench`.
 const HEARTBEAT: Duration = Duration::from_millis(50);
 /// In entries.
 const LONGEST_LOG: u64 = 100_000;

@@ -25,7 +25,7 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Leaves room for `free` more bytes, or for any number.
+    /// Limits the free space to `free` bytes, or removes the limit.
     pub fn limit(&mut self, free: Option<usize>) {
         self.limit = free.map(|free| self.files.used() + free);
         self.files.limit(self.limit);
@@ -77,7 +77,7 @@ impl Disk {
         self.memory_tasks.lock().expect("no panic").drain(..).for_each(|task| task());
     }
 
-    /// The process ends. What it has not written is lost.
+    /// Ends the process. Data that it has not written is lost.
     pub fn close(&mut self) {
         (self.stepper, self.opening_syncs) = (None, 0);
         self.memory_tasks = Arc::default();

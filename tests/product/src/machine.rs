@@ -461,5 +461,5 @@ impl Outbox for Socket<'_> {
 
 const SOCKET_DATAGRAMS: usize = 300;
 const SHORTEST_WAIT: u64 = 20;
-/// Between the writer's two intervals: for the end of the log, and for a segment that found no room.
+/// Between the writer's two intervals: for the end of the log, and for a segment that did not fit.
 const TIDY_AFTER: Micros = Micros(100_000);

@@ -19,7 +19,7 @@ struct Arguments {
     /// Run this many seeds.
     #[arg(long, value_name = "COUNT", default_value_t = 1000)]
     seeds: u64,
-    /// Begin with this seed.
+    /// The first seed.
     #[arg(long, value_name = "SEED", default_value_t = 0)]
     start: u64,
     /// Run only this seed.

@@ -9,7 +9,7 @@ use coracle_sim::chance::Chance;
 
 use crate::machine::{Naming, Spec};
 
-/// Something that a run may have.
+/// An optional feature or fault of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Dimension {
     /// Members store nothing.

@@ -204,7 +204,7 @@ impl Run {
             self.use_versions();
         }
         if self.plan.has(Dimension::EarlyFailure) {
-            // A running node is taken in within round trips and syncs, whatever the heartbeat is.
+            // A running node is added within round trips and syncs, whatever the heartbeat is.
             self.sim.sleep(
                 Duration::from_secs(1) + self.plan.spec.start_delay + 40 * self.plan.spec.sync,
             );

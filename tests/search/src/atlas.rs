@@ -1,4 +1,4 @@
-//! Each state of a member, each datagram and each step, once.
+//! Interns member states, datagrams and steps.
 
 use std::collections::HashMap;
 
@@ -6,10 +6,10 @@ use crate::hash::{Map, mix_bytes};
 use crate::member::{Event, Face, Member, Prospects, Settings};
 use crate::rules::Annals;
 
-/// All that was met so far. Its parts have numbers, of which worlds are made.
+/// Everything encountered so far, numbered. Worlds consist of these numbers.
 #[derive(Clone)]
 pub struct Atlas {
-    /// What all members are set up with.
+    /// Settings shared by all members.
     pub settings: Settings,
     members: Vec<Box<Member>>,
     spots: Vec<Spot>,
@@ -25,33 +25,33 @@ pub struct Atlas {
     by_annals: HashMap<Annals, u32>,
 }
 
-/// What is asked most of a member's state.
+/// The most frequently needed facts about a member's state.
 #[derive(Clone, Copy, Debug)]
 pub struct Spot {
-    /// Stands for the state.
+    /// The state's fingerprint.
     pub print: u64,
     /// The number of its face.
     pub face: u32,
     /// Its term.
     pub term: u8,
-    /// What may happen to it.
+    /// The events that are enabled.
     pub prospects: Prospects,
 }
 
-/// What came of an event at a member.
+/// The result of an event at a member.
 #[derive(Clone)]
 pub struct Step {
-    /// The member's state then.
+    /// The member's next state.
     pub next: u32,
     /// The datagrams that it has sent, and to which members.
     pub sent: Box<[(u8, u32)]>,
-    /// Whether it has written something.
+    /// Whether it wrote to its disk.
     pub has_written: bool,
-    /// What must not be.
+    /// The rule that it broke, if any.
     pub wrong: Option<Box<str>>,
 }
 
-/// An event by numbers.
+/// An event, in terms of interned numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// This datagram arrives.
@@ -60,13 +60,13 @@ pub enum Cause {
     Wait,
     /// Time passes until just before that.
     Pause,
-    /// A leader is alone until it stands again.
+    /// A leader is isolated until it campaigns again.
     Silence,
     /// The command of this number is proposed.
     Propose(u8),
-    /// It is asked to add or to remove the node at this place.
+    /// It is asked to add or remove the node with this index.
     Change(u8),
-    /// It is started again.
+    /// It restarts.
     Crash,
     /// Its disk confirms a write.
     Write,
@@ -89,7 +89,7 @@ impl Cause {
 }
 
 impl Atlas {
-    /// Empty.
+    /// Creates an empty atlas.
     #[must_use]
     pub fn new(settings: Settings) -> Self {
         Self {
@@ -109,7 +109,7 @@ impl Atlas {
         }
     }
 
-    /// The number of what comes of an event at a member. Its disk may be late with what is written.
+    /// The number of the step for an event at a member. `is_late` defers its disk writes.
     pub fn step(&mut self, member: u32, cause: Cause, is_late: bool) -> u32 {
         let code = cause.code() | u32::from(is_late);
         let key = u64::from(member) << 32 | u64::from(code);
@@ -123,7 +123,7 @@ impl Atlas {
         number
     }
 
-    /// What came of an event, by its number.
+    /// Looks up a step.
     #[must_use]
     pub fn step_at(&self, number: u32) -> &Step {
         &self.steps[number as usize]
@@ -159,7 +159,7 @@ impl Atlas {
         }
     }
 
-    /// The number of a member's state.
+    /// Interns a member's state.
     pub fn member(&mut self, member: Member) -> u32 {
         let print = member.print();
         if let Some(known) = self.by_print.get(&print) {
@@ -185,24 +185,24 @@ impl Atlas {
         number
     }
 
-    /// The number of what was committed.
+    /// Interns a record of commits.
     pub fn annals(&mut self, annals: Annals) -> u32 {
         enter(&mut self.annals, &mut self.by_annals, annals)
     }
 
-    /// What was committed, by its number.
+    /// Looks up a record of commits.
     #[must_use]
     pub fn annals_at(&self, number: u32) -> &Annals {
         &self.annals[number as usize]
     }
 
-    /// What is asked most of a member's state.
+    /// Looks up the summary of a member's state.
     #[must_use]
     pub fn spot(&self, member: u32) -> &Spot {
         &self.spots[member as usize]
     }
 
-    /// What can be seen of a member in this state.
+    /// The observable part of a member's state.
     #[must_use]
     pub fn face(&self, member: u32) -> &Face {
         &self.faces[self.spot(member).face as usize]
@@ -220,25 +220,25 @@ impl Atlas {
         &self.datagrams[datagram as usize]
     }
 
-    /// A number for a datagram that is the same in every atlas.
+    /// A datagram's fingerprint, which is the same in every atlas.
     #[must_use]
     pub fn datagram_print(&self, datagram: u32) -> u64 {
         self.datagram_prints[datagram as usize]
     }
 
-    /// How many states of one member there are.
+    /// The number of member states.
     #[must_use]
     pub fn len(&self) -> usize {
         self.members.len()
     }
 
-    /// Whether nothing was met yet.
+    /// Whether the atlas has no states.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    /// About how many bytes it takes.
+    /// Its approximate size in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.members.len() * (size_of::<Member>() + 600) + self.steps.len() * 100

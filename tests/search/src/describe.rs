@@ -1,4 +1,4 @@
-//! Runs in words.
+//! Formats runs as text.
 
 use coracle::Checksum;
 use coracle::message::{AppendOutcome, Message};
@@ -8,7 +8,7 @@ use crate::atlas::{Atlas, Cause};
 use crate::member::{is_lending, name};
 use crate::world::{Action, World, ends};
 
-/// The events of a run, a line each, with what becomes of the node.
+/// Describes each event of a run, and its effect on the node, in one line.
 pub fn run<const N: usize>(start: &World<N>, atlas: &mut Atlas, actions: &[Action]) -> Vec<String> {
     let mut world = *start;
     let mut lines = Vec::new();

@@ -1,4 +1,4 @@
-//! What a member has stored, and what is still on its way there.
+//! A member's durable state and pending writes.
 
 use std::collections::VecDeque;
 
@@ -6,12 +6,12 @@ use coracle::{EntryId, HardState, Index, Receipt, Write};
 
 use crate::hash::{mix_all, mix_bytes};
 
-/// A disk that loses no more than what it has not confirmed.
+/// A disk that loses only unconfirmed writes.
 #[derive(Clone, Default)]
 pub struct Disk {
     /// The hard state written last.
     pub hard: HardState,
-    /// What a witness has seen; none on a server.
+    /// The last entry that a witness has seen; `None` on a server.
     pub seen: Option<EntryId>,
     /// The entries from index 1 on, each encoded.
     entries: Vec<Vec<u8>>,
@@ -29,13 +29,13 @@ struct Late {
 }
 
 impl Disk {
-    /// Stores this at once.
+    /// Stores a write at once.
     pub fn store(&mut self, write: &Write<'_>) {
         self.seen = self.seen.map(|_| write.last);
         self.put(write.hard, write.first, &write.runs.concat());
     }
 
-    /// Takes it, to store it later.
+    /// Queues a write.
     pub fn take(&mut self, write: &Write<'_>, receipt: Receipt) {
         let (hard, first, run) = (write.hard, write.first, write.runs.concat());
         self.late.push_back(Late {
@@ -47,12 +47,12 @@ impl Disk {
         });
     }
 
-    /// Whether something is on its way.
+    /// Whether any write is pending.
     pub fn is_late(&self) -> bool {
         !self.late.is_empty()
     }
 
-    /// Stores the oldest write that is on its way.
+    /// Completes the oldest pending write.
     pub fn catch_up(&mut self) -> Option<Receipt> {
         let late = self.late.pop_front()?;
         self.seen = late.seen;
@@ -60,7 +60,7 @@ impl Disk {
         Some(late.receipt)
     }
 
-    /// Loses what was not stored.
+    /// Discards the pending writes.
     pub fn crash(&mut self) {
         self.late.clear();
     }
@@ -70,7 +70,7 @@ impl Disk {
         self.entries.concat()
     }
 
-    /// An entry as it was encoded.
+    /// The encoded entries.
     pub fn entries(&self) -> &[Vec<u8>] {
         &self.entries
     }
@@ -88,7 +88,7 @@ impl Disk {
         }
     }
 
-    /// A number for all of it.
+    /// A fingerprint of the whole disk.
     pub fn print(&self) -> u64 {
         let entries = self.entries.iter().map(|entry| mix_bytes(entry));
         let late = self.late.iter().flat_map(|late| {

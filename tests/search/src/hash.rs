@@ -1,4 +1,4 @@
-//! Hashes by which states are known again.
+//! Hashes that identify states.
 
 use std::hash::{BuildHasherDefault, Hasher};
 
@@ -10,12 +10,12 @@ pub const fn mix(word: u64) -> u64 {
     mixed ^ (mixed >> 31)
 }
 
-/// One word for several, in their order.
+/// Hashes a sequence of words.
 pub fn mix_all(words: impl IntoIterator<Item = u64>) -> u64 {
     words.into_iter().fold(0, |hash, word| mix(hash.rotate_left(23) ^ word))
 }
 
-/// One word for bytes.
+/// Hashes bytes.
 pub fn mix_bytes(bytes: &[u8]) -> u64 {
     let words = bytes.chunks(8).map(|chunk| {
         let mut word = [0; 8];
@@ -25,11 +25,11 @@ pub fn mix_bytes(bytes: &[u8]) -> u64 {
     mix_all(words.chain([bytes.len() as u64]))
 }
 
-/// Two words for several, which share no more than chance makes them.
+/// Computes two independent hashes.
 pub fn mix_twice(words: impl IntoIterator<Item = u64>) -> (u64, u64) {
     let (mut one, mut other) = (0_u64, 0_u64);
     for (place, word) in words.into_iter().enumerate() {
-        // Each word is mixed on its own, so that a processor does several at once.
+        // Words are mixed separately, so that the processor can work on several at once.
         let mixed = mix(word ^ (place as u64 + 1).wrapping_mul(0xd6e8_feb8_6659_fd93));
         one = one.wrapping_add(mixed);
         other = other.wrapping_add(mixed.rotate_left(32).wrapping_mul(0xff51_afd7_ed55_8ccd) >> 1);
@@ -38,7 +38,7 @@ pub fn mix_twice(words: impl IntoIterator<Item = u64>) -> (u64, u64) {
     (mix(one), mix(other))
 }
 
-/// For maps whose keys are short numbers or hashes already.
+/// A fast hasher for keys that are small numbers or already hashes.
 #[derive(Default)]
 pub struct Quick(u64);
 
@@ -64,5 +64,5 @@ impl Hasher for Quick {
     }
 }
 
-/// A map with quick hashes.
+/// A map that uses `Quick`.
 pub type Map<K, V> = std::collections::HashMap<K, V, BuildHasherDefault<Quick>>;

@@ -1,11 +1,12 @@
-//! Takes three to five nodes of the real core through every run that some bounds allow, and judges every state.
+//! An exhaustive search: runs three to five nodes of the real core through every run within some
+//! bounds, and checks every state.
 //!
-//! A [`world`] is the members and the datagrams on their way. What one [`member`] does follows from its own state
-//! and one event alone. So the [`atlas`] keeps each state of a member once, and the core computes each step from it
-//! once. A world is then a few numbers, and going from one to the next is mostly looking something up.
+//! A [`world`] holds the members and the datagrams in flight. A [`member`]'s step depends only on
+//! its own state and one event. So the [`atlas`] interns each member state, and the core computes
+//! each step once. A world is then a few numbers, and a transition is mostly a lookup.
 //!
-//! [`rules`] judges worlds, and [`search`] goes through them. The fuzzer chooses its runs from the same events, and
-//! has them judged by the same rules.
+//! [`rules`] checks worlds, and [`search`] enumerates them. The fuzzer uses the same events and the
+//! same rules.
 
 #![forbid(unsafe_code)]
 #![allow(

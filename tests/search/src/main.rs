@@ -1,10 +1,11 @@
-//! `cargo run --release -p coracle-search`: takes up to five nodes of the real core through every run of events that the
-//! bounds allow, one event longer each time, and judges every state. See the library for how.
+//! `cargo run --release -p coracle-search`: runs up to five nodes of the real core through every
+//! sequence of events within the bounds, by iterative deepening, and checks every state. The
+//! library's documentation explains how.
 //!
-//! A clock runs on at each node alone, so that any timeout may come before or after anything else. Datagrams are late
-//! as long as you like, which for a run is the same as lost: losses are counted only where later datagrams on the same
-//! way arrive. What is left out: lost disks, snapshots, reads, transfers and clients' sessions, which the
-//! simulator has.
+//! Each node's clock advances independently, so any timeout may come before or after any other
+//! event. Datagrams may be delayed indefinitely, which within a run equals loss: a loss is counted
+//! only if later datagrams on the same link arrive. Lost disks, snapshots, reads, transfers and
+//! client sessions are left to the simulator.
 
 use std::time::{Duration, Instant};
 
@@ -15,14 +16,15 @@ use coracle_search::seen::{MOST_EVENTS, Seen, confusion};
 use coracle_search::start::Start;
 use coracle_search::world::{Left, World};
 
-/// Takes up to five nodes through every run of events within some bounds, and judges every state.
+/// Runs up to five nodes through every sequence of events within some bounds, and checks every
+/// state.
 #[derive(Parser)]
 struct Arguments {
-    /// How many events there are in a row.
+    /// The maximum number of events in a run.
     #[arg(long, alias = "depth", default_value_t = 8, value_parser = clap::value_parser!(u8).range(1..=i64::from(MOST_EVENTS)))]
     events: u8,
-    /// How many events the shortest runs have. With more than one it is sooner through, and the run of an error may not
-    /// be the shortest.
+    /// The initial depth. Above one, the search finishes sooner but may not find the shortest
+    /// failing run.
     #[arg(long, default_value_t = 1)]
     first: u8,
     /// How many terms may begin after the first.
@@ -34,37 +36,37 @@ struct Arguments {
     /// How many times a leader may be asked to add or remove a node.
     #[arg(long, default_value_t = 0)]
     changes: u8,
-    /// How many times a clock may run on until something is due.
+    /// How many times a clock may advance to its next timeout.
     #[arg(long, default_value_t = 6)]
     timeouts: u8,
     /// How many times a node may crash.
     #[arg(long, default_value_t = 1)]
     crashes: u8,
-    /// How many times all that is on the way from one node to another may be lost.
+    /// How many times a link may lose all its datagrams in flight.
     #[arg(long, default_value_t = 1)]
     loss: u8,
     /// How many datagrams may arrive twice.
     #[arg(long, default_value_t = 1)]
     duplicates: u8,
-    /// How many datagrams may overtake others on the same way.
+    /// How many datagrams may overtake others on the same link.
     #[arg(long, default_value_t = 1)]
     overtaking: u8,
-    /// How many times a disk may confirm what is written later, or lose it in a crash.
+    /// How many times a disk may delay a write, which a crash may then lose.
     #[arg(long, default_value_t = 1)]
     late_writes: u8,
-    /// How many of these faults there may be in one run, whichever they are.
+    /// The maximum total of these faults in one run.
     #[arg(long, default_value_t = 1)]
     faults: u8,
-    /// Commands are so long that no datagram has room for two of them.
+    /// Use commands so long that only one fits a datagram.
     #[arg(long)]
     large: bool,
-    /// Where it begins.
+    /// The starting state.
     #[arg(long, value_enum, default_value_t = Start::Formed)]
     from: Start,
-    /// How many minutes it may take.
+    /// The time limit, in minutes.
     #[arg(long, default_value_t = 10.0)]
     minutes: f64,
-    /// How much memory it may take, such as 8GiB.
+    /// The memory limit, such as 8GiB.
     #[arg(long, default_value = "1GiB", value_parser = bytes)]
     memory: usize,
     /// How many threads search.

@@ -1,4 +1,4 @@
-//! One member: the real core, its disk, and everything that can happen to it.
+//! One member: the real core, its disk, and the events that it can handle.
 
 use coracle::message::{AppendOutcome, Message};
 use coracle::wire;
@@ -11,15 +11,15 @@ use rand_core::TryRng;
 use crate::disk::Disk;
 use crate::hash::{mix_all, mix_bytes};
 
-/// How many members there are, unless a start has more.
+/// The default number of members.
 pub const NODES: usize = 3;
 
-/// How many there are at most.
+/// The maximum number of members.
 const MOST_NODES: usize = 5;
 
 type Core = Raft<Array<1024, 16>, Even, Checksum, MOST_NODES>;
 
-/// A member and what it has stored.
+/// A member and its disk.
 #[derive(Clone)]
 pub struct Member {
     core: Core,
@@ -29,65 +29,67 @@ pub struct Member {
     starts: u8,
 }
 
-/// Something that happens to a member.
+/// An event at a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event<'a> {
     /// A datagram arrives.
     Arrival(&'a [u8]),
     /// Time passes until something is due.
     Wait,
-    /// Time passes until just before that: a follower forgets its leader, and does not stand yet.
+    /// Time passes until just before that: a follower forgets its leader, but does not campaign
+    /// yet.
     Pause,
-    /// Nothing arrives at a leader, and nothing from it, until it stands for election again.
+    /// A leader is isolated until it campaigns again.
     Silence,
-    /// It is asked for this command.
+    /// This command is proposed.
     Propose(&'a [u8]),
-    /// It is asked to remove the node at this place, or to add it as a voter if it is no member.
+    /// It is asked to remove the node with this index, or to add it as a voter if it is not a
+    /// member.
     Change(usize),
-    /// It loses its memory, and what was not stored, and is started again.
+    /// It loses its memory and pending writes, and restarts.
     Crash,
-    /// Its disk confirms the oldest write that it was late with.
+    /// Its disk completes the oldest pending write.
     Write,
 }
 
-/// What came of an event.
+/// The result of an event.
 #[derive(Default)]
 pub struct Outcome {
     /// The datagrams that were sent, and to which members.
     pub sent: Vec<(usize, Vec<u8>)>,
-    /// Whether something was written.
+    /// Whether it wrote to its disk.
     pub has_written: bool,
 }
 
-/// An entry, as far as rules compare it.
+/// An entry's term and content hash.
 pub type Known = (u64, u64);
 
-/// What can be seen of a member.
+/// The observable state of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Face {
     /// Its term.
     pub term: u64,
     /// Whether it leads.
     pub leads: bool,
-    /// How far it knows the log to be committed.
+    /// Its commit index.
     pub commit: usize,
     /// The term and the content of each entry from index 1 on.
     pub log: Vec<Known>,
-    /// The same of what it has stored.
+    /// Like `log`, for the entries on its disk.
     pub stored: Vec<Known>,
     /// The vote that it has stored, and in which term.
     pub vote: Option<(u64, usize)>,
     /// Whether it is a candidate.
     pub stands: bool,
-    /// The voters that it counts.
+    /// Its voters.
     pub voters: Voters,
-    /// Those that it counted before its latest configuration.
+    /// Its voters before its latest configuration.
     pub earlier_voters: Voters,
     /// If it is a witness, the term and the index of the last entry that it has stored as seen.
     pub seen: Option<(u64, usize)>,
 }
 
-/// The two halves of a configuration, with one bit for each place. They are the same unless it is joint.
+/// The two halves of a configuration, as bit sets. They are equal unless it is joint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Voters(pub [u8; 2]);
 
@@ -99,7 +101,7 @@ impl Voters {
         }))
     }
 
-    /// Whether the places for which this holds are a majority of each half.
+    /// Whether the nodes that satisfy `holds` are a majority of each half.
     pub fn has_quorum(self, holds: impl Fn(usize) -> bool) -> bool {
         self.0.iter().all(|half| {
             let holders = (0..MOST_NODES).filter(|place| half >> place & 1 == 1 && holds(*place));
@@ -109,10 +111,10 @@ impl Voters {
 }
 
 impl Member {
-    /// The member at a place, blank.
+    /// Creates the blank member with this index.
     ///
     /// # Panics
-    /// When the core does not take its options.
+    /// If the core rejects its options.
     #[must_use]
     pub fn new(place: usize, settings: Settings) -> Self {
         let (options, others) = settings.of(place);
@@ -125,23 +127,23 @@ impl Member {
         Self { core, disk, settings, starts: 0 }
     }
 
-    /// Has something happen. A disk that is late confirms nothing of it yet.
+    /// Applies an event. If `is_late`, the disk does not complete the resulting writes yet.
     ///
     /// # Errors
-    /// What must not be.
+    /// The rule that it broke.
     pub fn step(&mut self, event: Event<'_>, is_late: bool) -> Result<Outcome, String> {
         let mut outcome = Outcome::default();
         let before = self.face();
         match event {
             Event::Arrival(datagram) => {
-                // What a node does not take changes nothing.
+                // A dropped datagram changes nothing.
                 let _dropped = self.core.step(datagram);
             }
             Event::Wait => self.pass(self.due().max(Ticks(1))),
             Event::Pause => self.pass(Ticks(self.due().0.saturating_sub(1))),
             Event::Silence => self.be_silent()?,
             Event::Propose(command) => {
-                // One that cannot take it now has refused it.
+                // A refusal is a valid outcome.
                 let _entry = self.core.propose(command);
             }
             Event::Change(place) => self.change(place),
@@ -164,7 +166,7 @@ impl Member {
             Some(_) => Change::Remove(member.id),
             None => Change::Add { member, sizes, address: Address::EMPTY, is_voter: true },
         };
-        // One that cannot take it now has refused it.
+        // A refusal is a valid outcome.
         let _entry = self.core.change(&[change]);
     }
 
@@ -184,7 +186,7 @@ impl Member {
             }
             self.drive(false, &mut Outcome::default())?;
         }
-        // A node without a vote never stands, and the only voter needs no answer.
+        // A node without a vote never campaigns, and the only voter needs no answer.
         if self.core.role() != RoleName::Leader || self.core.configuration().voters() == 1 {
             return Ok(());
         }
@@ -214,7 +216,7 @@ impl Member {
         taken.map_err(|why| format!("node {place} does not read its log: {why}"))
     }
 
-    /// Does everything that the core asks for.
+    /// Polls the core and handles all its outputs.
     fn drive(&mut self, is_late: bool, outcome: &mut Outcome) -> Result<(), String> {
         let id = self.id();
         let mut buffer = [0; 1200];
@@ -249,7 +251,7 @@ impl Member {
         Err(format!("node {id} finds no end of what is to be done"))
     }
 
-    /// Nothing leaves before what it says is stored.
+    /// Checks that no message is sent before the state that it reports is stored.
     fn may_say(&self, to: NodeId, datagram: &[u8]) -> Result<(), String> {
         if is_lending(datagram) {
             return Ok(());
@@ -288,8 +290,8 @@ impl Member {
         Err(format!("node {} says {message:?} before that is stored", self.id()))
     }
 
-    /// Term, commit index and what is applied never fall in one life, what is committed stays, and a leader only
-    /// appends. Over a crash what was stored stays.
+    /// Checks that term, commit index and applied index never decrease within a life, committed
+    /// entries stay, and a leader only appends. Stored state must survive a crash.
     fn judge(&self, before: &Face, has_crashed: bool) -> Result<(), String> {
         let (after, id) = (self.face(), self.id());
         let wrong = |what: &str| Err(format!("node {id} {what}"));
@@ -331,7 +333,7 @@ impl Member {
         Ok(())
     }
 
-    /// What can be seen of it.
+    /// Captures its observable state.
     #[must_use]
     pub fn face(&self) -> Face {
         let hard = self.disk.hard;
@@ -367,13 +369,13 @@ impl Member {
         })
     }
 
-    /// A number for everything that decides what it will do.
+    /// A fingerprint of everything that determines its behaviour.
     #[must_use]
     pub fn print(&self) -> u64 {
         mix_all([self.core.fingerprint(), self.disk.print(), u64::from(self.starts)])
     }
 
-    /// What may happen to it, beside datagrams.
+    /// The enabled events, other than arrivals.
     #[must_use]
     pub fn prospects(&self) -> Prospects {
         let role = self.core.role();
@@ -384,7 +386,7 @@ impl Member {
         }
     }
 
-    /// Whether it leads or follows, with all that it has committed.
+    /// Whether it leads or follows, and its whole log is committed.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         if self.core.is_witness() {
@@ -393,7 +395,7 @@ impl Member {
         self.core.commit() > Index::ZERO && self.core.commit() == self.core.last().index
     }
 
-    /// Its role, for people.
+    /// The name of its role.
     #[must_use]
     pub fn role(&self) -> &'static str {
         match self.core.role() {
@@ -405,10 +407,10 @@ impl Member {
         }
     }
 
-    /// Lets a tick pass.
+    /// Advances time by one tick.
     ///
     /// # Errors
-    /// What must not be.
+    /// The rule that it broke.
     pub fn tick(&mut self) -> Result<Outcome, String> {
         self.pass(Ticks(1));
         let mut outcome = Outcome::default();
@@ -425,18 +427,18 @@ impl Member {
     }
 }
 
-/// What may happen to a member in its state.
+/// The events enabled in a member's state.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Prospects {
-    /// Whether it may forget its leader before it stands.
+    /// Whether it may forget its leader before it campaigns.
     pub may_pause: bool,
-    /// Whether it takes commands.
+    /// Whether it accepts commands.
     pub leads: bool,
-    /// Whether its disk owes it a write.
+    /// Whether its disk has a pending write.
     pub is_late: bool,
 }
 
-/// What all members are set up with.
+/// Settings shared by all members.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// The largest datagram.
@@ -468,18 +470,18 @@ impl Settings {
         (options, others.collect())
     }
 
-    /// The content of a command: so long that no datagram has room for two of them, if datagrams are small.
+    /// The content of a command. With small datagrams, it is so long that only one fits.
     #[must_use]
     pub fn command(self, number: u8) -> Vec<u8> {
         let is_small = usize::from(self.datagram) < 2 * usize::from(coracle::MIN_DATAGRAM);
-        // Five varints and the checksum, and what an entry may take beside its data: no member takes longer ones.
+        // Five varints, the checksum and an entry's overhead: members refuse longer commands.
         let beside = wire::FULL_HEADER_BYTES + 50 + 4 + 13;
         let length = if is_small { usize::from(self.datagram) - beside } else { 1 };
         vec![number; length]
     }
 }
 
-/// What a node is called.
+/// The id of the node with this index.
 #[must_use]
 pub fn name(place: usize) -> NodeId {
     NodeId(place as u32 + 1)
@@ -493,7 +495,7 @@ fn known(entry: &[u8]) -> Known {
     // Two bytes of length, the term, which has one byte here, and the kind.
     match entry {
         [_, _, term, kind, data @ ..] => {
-            // Members with a witness among them have a kind of their own.
+            // Configurations that include a witness have their own kind.
             let kind = if *kind == 64 { 1 } else { *kind };
             (u64::from(*term), mix_all([u64::from(kind), mix_bytes(data)]))
         }
@@ -508,9 +510,9 @@ pub fn is_lending(datagram: &[u8]) -> bool {
     matches!(datagram.get(1).map(|code| code & 0x3f), Some(19 | 20 | 22))
 }
 
-/// Draws the same number each time: what a node does must follow from its fingerprint, which leaves its random
-/// numbers out. Election timeouts lie in the middle of their range, so that a voter has forgotten its leader for a
-/// while before it stands itself.
+/// A constant random source: a node's behaviour must follow from its fingerprint, which omits its
+/// random state. Election timeouts lie in the middle of their range, so a voter forgets its leader
+/// some time before it campaigns.
 #[derive(Clone)]
 struct Even(u64);
 
@@ -537,8 +539,8 @@ impl TryRng for Even {
     }
 }
 
-/// A node that wants more than this at once would never come to an end.
+/// More outputs than this from one event indicate an endless loop.
 const MOST_OUTPUTS: usize = 1000;
 
-/// How many timeouts a leader may have that nobody answers before it stands again.
+/// How many unanswered timeouts a leader may take before it campaigns again.
 const MOST_TIMEOUTS: usize = 100;

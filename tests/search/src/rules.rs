@@ -1,15 +1,15 @@
-//! Figure 3 of the paper, for worlds: election safety, log matching, leader completeness and state machine safety.
-//! What concerns one member alone is judged in [`member`](crate::member).
+//! The properties of figure 3 of the paper: election safety, log matching, leader completeness and
+//! state machine safety. Checks of a single member are in [`member`](crate::member).
 //!
-//! For each term a word remembers who has led it, and whom each member has voted for, as far as that was stored: three
-//! bits each, in which zero is nobody.
+//! One word per term records its leader and each member's stored vote, in three bits each. Zero
+//! means none.
 
 use crate::atlas::Atlas;
 use crate::hash::mix_all;
 use crate::member::{Face, Known};
 use crate::world::{TERMS, World};
 
-/// What was ever committed: each entry with the first term in which a node knew that.
+/// Every committed entry, with the first term in which a node knew of its commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Annals {
     entries: Vec<(Known, u64)>,
@@ -17,7 +17,7 @@ pub struct Annals {
 }
 
 impl Annals {
-    /// A number for all of it.
+    /// A fingerprint of the whole record.
     #[must_use]
     pub fn print(&self) -> u64 {
         self.print
@@ -35,10 +35,10 @@ impl Annals {
     }
 }
 
-/// Judges what has become of one member, and notes it.
+/// Checks one member's new state, and records it.
 ///
 /// # Errors
-/// What must not be.
+/// The rule that it broke.
 pub fn judge<const N: usize>(
     world: &mut World<N>,
     atlas: &mut Atlas,
@@ -67,7 +67,7 @@ pub fn judge<const N: usize>(
     leaders_are_complete(annals, &faces)
 }
 
-/// Notes the one who leads a term, or has a vote in it.
+/// Records a term's leader, or a vote in that term.
 fn note(terms: &mut [u32; TERMS], term: u64, place: usize, node: usize) -> Result<(), u32> {
     let Some(term) = terms.get_mut(term as usize) else { return Ok(()) };
     let (shift, node) = (3 * place, node as u32 + 1);
@@ -100,7 +100,7 @@ fn no_term_is_won_twice(terms: &[u32; TERMS], faces: &[&Face]) -> Result<(), Str
     Ok(())
 }
 
-/// Two entries with one index and term are the same, and so is all that stands before them.
+/// Two entries with the same index and term are equal, and so are all entries before them.
 fn logs_match(faces: &[&Face], node: usize) -> Result<(), String> {
     let one = &faces[node].log;
     for (other_node, other) in faces.iter().enumerate().filter(|(other, _)| *other != node) {
@@ -114,7 +114,7 @@ fn logs_match(faces: &[&Face], node: usize) -> Result<(), String> {
     Ok(())
 }
 
-/// What a member knows to be committed is what was committed there, and is stored by a majority.
+/// Checks that a member's committed entries match earlier commits and are stored by a majority.
 fn commit(annals: &Annals, faces: &[&Face], node: usize) -> Result<Option<Annals>, String> {
     let face = faces[node];
     let known = annals.entries.iter().map(|(entry, _)| entry);
@@ -149,8 +149,9 @@ fn commit(annals: &Annals, faces: &[&Face], node: usize) -> Result<Option<Annals
     Ok(Some(longer))
 }
 
-/// A leader has what leaders of earlier terms have committed. And nobody without that could be elected now: it would
-/// have the votes of a majority by the age of its log. The second finds an error an election earlier.
+/// Checks that a leader has every entry committed in earlier terms, and that no node without such
+/// an entry has a log recent enough to win a majority. The second check finds a bug one election
+/// earlier.
 fn leaders_are_complete(annals: &Annals, faces: &[&Face]) -> Result<(), String> {
     for (node, face) in faces.iter().enumerate() {
         let lacks = |(at, (entry, _)): (usize, &(Known, u64))| face.log.get(at) != Some(entry);
@@ -171,7 +172,7 @@ fn leaders_are_complete(annals: &Annals, faces: &[&Face]) -> Result<(), String> 
     Ok(())
 }
 
-/// What section 5.4.1 compares.
+/// The last term and index, which section 5.4.1 compares.
 fn age(face: &Face) -> (u64, usize) {
     face.seen.unwrap_or((face.log.last().map_or(0, |(term, _)| *term), face.log.len()))
 }

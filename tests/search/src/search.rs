@@ -1,7 +1,7 @@
-//! Goes through all runs, one event longer each time, so that the first error has the shortest run.
+//! Iterative deepening over all runs, so that the first failure found has the shortest run.
 //!
-//! Threads share the table of the states that were seen. Each goes through the events in an order of its own, and
-//! leaves out what another one has claimed.
+//! Threads share the table of visited states. Each tries the events in its own order, and skips
+//! states that another has claimed.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
@@ -10,66 +10,66 @@ use crate::atlas::Atlas;
 use crate::seen::{Claim, Seen};
 use crate::world::{Action, World};
 
-/// How far a search may go.
+/// The resource limits of a search.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// It stops then.
+    /// The deadline.
     pub until: Instant,
-    /// The bytes for the states of members, in all threads together.
+    /// The memory for member states, in bytes, across all threads.
     pub atlas_bytes: usize,
 }
 
-/// Why a search has ended before it was through.
+/// Why a search ended early.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
-    /// Something must not be. The events lead there.
+    /// A rule was broken.
     Wrong {
-        /// What.
+        /// The violation.
         why: String,
-        /// The run.
+        /// The events that lead to it.
         run: Vec<Action>,
     },
-    /// The time is over.
+    /// The time limit was reached.
     Time,
-    /// The memory is full.
+    /// The memory limit was reached.
     Memory,
 }
 
-/// What all runs up to some length have reached.
+/// Statistics of all runs up to some length.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Reached {
     /// Events that were tried.
     pub steps: u64,
-    /// States of one member, in the thread that has most.
+    /// Member states in the largest atlas.
     pub members: usize,
-    /// The terms that had a leader in one run.
+    /// The most terms with a leader in any one run.
     pub leaders: usize,
-    /// The entries that were committed in one run.
+    /// The most entries committed in any one run.
     pub committed: usize,
-    /// Whether some run could go on.
+    /// Whether the depth limit cut off some run.
     pub is_cut: bool,
 }
 
-/// A search that goes on from one length to the next.
+/// A search that deepens one event at a time.
 pub struct Search<const N: usize> {
     start: World<N>,
     walkers: Vec<Walker>,
     seen: Seen,
     states: AtomicU64,
     limits: Limits,
-    /// Whether events that may be swapped are taken in one order only.
+    /// Whether commuting events are tried in only one order.
     pub does_reduce: bool,
 }
 
 struct Walker {
     atlas: Atlas,
-    /// Whether it takes the last event first.
+    /// Whether it tries the last event first.
     is_reversed: bool,
     run: Vec<Action>,
-    /// Lists that are used again.
+    /// Reusable buffers.
     lists: Vec<Vec<Action>>,
     reached: Reached,
-    /// States that were not added to the common number yet.
+    /// States not yet added to the shared count.
     states: u64,
 }
 
@@ -83,7 +83,8 @@ struct Common<'a> {
 }
 
 impl<const N: usize> Search<N> {
-    /// From a world whose parts all of these atlases have under the same numbers; each is for one thread.
+    /// Creates a search with one thread per atlas. All atlases must number the parts of `start`
+    /// alike.
     #[must_use]
     pub fn new(start: World<N>, atlases: Vec<Atlas>, seen: Seen, limits: Limits) -> Self {
         let walkers = atlases.into_iter().enumerate().map(|(number, atlas)| Walker {
@@ -104,10 +105,11 @@ impl<const N: usize> Search<N> {
         }
     }
 
-    /// Goes through all runs of at most this many events. Shorter ones must have been gone through.
+    /// Explores all runs of at most this many events. Shorter depths must have been explored
+    /// already.
     ///
     /// # Errors
-    /// Why it has ended before.
+    /// Why the search ended early.
     pub fn go(&mut self, events: u8) -> Result<Reached, End> {
         let common = Common {
             seen: &self.seen,
@@ -132,19 +134,19 @@ impl<const N: usize> Search<N> {
             reached.committed = reached.committed.max(its.committed);
             reached.is_cut |= its.is_cut;
         }
-        // An error counts more than that another thread has stopped for it.
+        // Report a violation, not the other threads' stop that it caused.
         let mut ends: Vec<End> = ends.into_iter().filter_map(Result::err).collect();
         ends.sort_by_key(|end| !matches!(end, End::Wrong { .. }));
         ends.into_iter().next().map_or(Ok(reached), Err)
     }
 
-    /// How many states were gone on from.
+    /// The number of states expanded.
     #[must_use]
     pub fn states(&self) -> u64 {
         self.states.load(Ordering::Relaxed)
     }
 
-    /// The run in words.
+    /// Describes a run.
     pub fn describe(&mut self, run: &[Action]) -> Vec<String> {
         crate::describe::run(&self.start, &mut self.walkers[0].atlas, run)
     }
@@ -158,7 +160,7 @@ impl Walker {
         common: &Common<'_>,
     ) -> Result<(), End> {
         self.run.clear();
-        // All threads go on from the start, whoever has claimed it.
+        // Every thread expands the start, whichever claimed it.
         let _claim = common.seen.claim(start.key(&self.atlas), events);
         let end = self.go_on(start, None, events, common);
         common.states.fetch_add(std::mem::take(&mut self.states), Ordering::Relaxed);
@@ -176,7 +178,7 @@ impl Walker {
         common: &Common<'_>,
     ) -> Result<(), End> {
         if left == 0 {
-            // It was judged, and nothing is gone on from.
+            // This state was checked, and is not expanded.
             if !self.reached.is_cut {
                 let mut actions = Vec::new();
                 world.actions(&self.atlas, &mut actions);
@@ -193,14 +195,15 @@ impl Walker {
         self.go_on(world, Some(before), left, common)
     }
 
-    /// Tries each event. Of two that may be swapped, the one at the earlier node comes first: the other order reaches
-    /// nothing else.
+    /// Tries each event. Of two commuting events, the one at the earlier node comes first, since
+    /// the other order reaches no new state.
     ///
-    /// This leaves out no state, though each is gone on from once, after whichever event has reached it first. Take
-    /// one that is reached by `b` from `s` in as few events as possible, and say `b` was left out there, since `a` at a
-    /// later node has led from `p` to `s`. Then it is also reached by `a` from the state behind `p` and `b`, which is
-    /// as near to the start as `s`. If `a` is left out there too, it was for an event at a still later node. So it
-    /// goes on, and after the last node there is none.
+    /// This misses no state, although each is expanded only once, after whichever event reached it
+    /// first. Take a state that is reached by `b` from `s` in as few events as possible, and
+    /// suppose that `b` was skipped there because `a`, at a later node, led from `p` to `s`. Then
+    /// the state is also reached by `a` from the state after `p` and `b`, which is as near to the
+    /// start as `s`. If `a` is skipped there too, it was for an event at a still later node. This
+    /// chain must end, since there is no node after the last.
     fn go_on<const N: usize>(
         &mut self,
         world: &World<N>,
@@ -241,7 +244,7 @@ impl Walker {
         Ok(())
     }
 
-    /// Looks whether the search has come to an end.
+    /// Checks whether the search must stop.
     fn look_up(&mut self, common: &Common<'_>) -> Result<(), End> {
         common.states.fetch_add(std::mem::take(&mut self.states), Ordering::Relaxed);
         if common.has_ended.load(Ordering::Relaxed) || Instant::now() >= common.limits.until {
@@ -254,5 +257,5 @@ impl Walker {
     }
 }
 
-/// After how many steps a thread looks at the clock.
+/// The number of steps between checks of the clock.
 const PAUSE_EVERY: u64 = 1 << 14;

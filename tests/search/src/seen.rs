@@ -1,25 +1,25 @@
-//! The states that were seen, eight bytes each, for several threads.
+//! The set of visited states, at eight bytes each, shared between threads.
 //!
-//! A state has two numbers of 64 bits. The first one says where it stands. Of the second one 58 bits are kept there,
-//! beside how many events were left to go on from it.
+//! A state has two 64-bit hashes. The first selects its slot, which stores 58 bits of the second
+//! and the number of events that were left to explore from it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A table that does not grow.
+/// A fixed-size table.
 pub struct Seen {
     slots: Vec<AtomicU64>,
 }
 
-/// Whether a state is to be gone on from.
+/// Whether a state needs to be expanded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
     /// It was never seen.
     New,
     /// It was seen with fewer events left.
     Again,
-    /// There is nothing more to find from it.
+    /// It has already been explored deeply enough.
     Done,
-    /// There is no room to remember it.
+    /// The table is full.
     Full,
 }
 
@@ -31,7 +31,7 @@ impl Seen {
         Self { slots: std::iter::repeat_with(AtomicU64::default).take(count).collect() }
     }
 
-    /// Notes that somebody goes on from a state, `left` events at most.
+    /// Claims a state for exploration to a depth of `left` events.
     pub fn claim(&self, (place, name): (u64, u64), left: u8) -> Claim {
         let name = name & !LEFT;
         let wanted = name | (u64::from(left) + 1);
@@ -57,16 +57,16 @@ impl Seen {
     }
 }
 
-/// The bits for how many events were left, from one on: zero is an empty place.
+/// The bits that hold the remaining depth plus one; zero marks an empty slot.
 const LEFT: u64 = 63;
 
 /// The most events that a state can have left.
 pub const MOST_EVENTS: u8 = 62;
 
-/// A table in which that many places in a row are taken has no room to speak of.
+/// The table counts as full if this many consecutive slots are taken.
 const MOST_PROBES: usize = 512;
 
-/// How likely it is at most that one of this many states was taken for another one.
+/// An upper bound on the probability of a hash collision among this many states.
 #[must_use]
 pub fn confusion(states: u64) -> f64 {
     // Each is compared with a few others, seldom with more than 16.

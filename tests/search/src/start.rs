@@ -1,4 +1,4 @@
-//! Where searches begin. Runs are short, so most starts have been led to just before something delicate.
+//! Starting states. Runs are short, so most starts lie just before a delicate situation.
 
 use clap::ValueEnum;
 
@@ -7,24 +7,26 @@ use crate::member::{Face, Member, NODES, Outcome, Settings, Voters};
 use crate::rules::{self, Annals};
 use crate::world::{Action, Left, World, ends};
 
-/// A situation from which all goes on. Node 1 is the first leader.
+/// A starting state. Node 1 is the first leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Start {
     /// Three nodes have just formed a cluster.
     Formed,
-    /// Of three nodes the leader was cut off with two commands of its own, and another one has just been elected.
+    /// The leader of three was cut off with two unreplicated commands, and another has just been
+    /// elected.
     Divided,
-    /// Three nodes add a fourth: the joint configuration is on its way.
+    /// Three nodes add a fourth: the joint configuration is in flight.
     Growing,
     /// The leader of five removes itself. One follower has the joint configuration, and all have lost the leader.
     Shrinking,
-    /// Of four nodes one follower has the leader's last command. Another one has become a candidate by a loan.
+    /// Of four nodes, one follower has the leader's last command. Another has become a candidate
+    /// with lent entries.
     Lending,
     /// Three nodes have become five under the winner of a term, while the loser is still a candidate in it.
     Overtaken,
     /// Of two servers and a witness one server was gone, and the witness stood in for it. A fourth node may be added.
     Pair,
-    /// The same with three servers and two witnesses.
+    /// Like `pair`, with three servers and two witnesses.
     Witnessed,
 }
 
@@ -39,7 +41,7 @@ impl Start {
         }
     }
 
-    /// What its members are set up with.
+    /// The settings of its members.
     #[must_use]
     pub const fn settings(self, datagram: u16) -> Settings {
         let (founders, witnesses) = match self {
@@ -52,10 +54,11 @@ impl Start {
         Settings { datagram, founders, witnesses }
     }
 
-    /// The world at this start, which has `N` nodes; `terms` more may begin, and this may happen.
+    /// Builds this start's world of `N` nodes, allowing `terms` more terms and the events in
+    /// `left`.
     ///
     /// # Errors
-    /// What goes wrong before.
+    /// If a rule is broken while building it.
     pub fn world<const N: usize>(
         self,
         atlas: &mut Atlas,
@@ -80,10 +83,10 @@ impl Start {
     }
 }
 
-/// The members of a cluster of three that has just formed, with nothing on its way.
+/// The members of a newly formed cluster of three, with no datagram in flight.
 ///
 /// # Errors
-/// What goes wrong before.
+/// If a rule is broken while forming it.
 pub fn members(settings: Settings) -> Result<[Member; NODES], String> {
     form(settings)
 }
@@ -106,12 +109,12 @@ fn formed<const N: usize>(atlas: &mut Atlas) -> Result<World<N>, String> {
     if !atlas.face(members[0]).leads {
         return Err("node 1 does not lead".to_owned());
     }
-    // What the leader has committed counts as of its term, so it comes first.
+    // Check the leader first, so that its commits are recorded with its term.
     (0..N).try_for_each(|node| rules::judge(&mut world, atlas, node))?;
     Ok(world)
 }
 
-/// Everything arrives at once, and so do the answers.
+/// Delivers all datagrams and their replies at once.
 fn deliver(members: &mut [Member], outcome: Outcome) -> Result<(), String> {
     let mut on_their_way = std::collections::VecDeque::from(outcome.sent);
     while let Some((to, datagram)) = on_their_way.pop_front() {
@@ -121,7 +124,7 @@ fn deliver(members: &mut [Member], outcome: Outcome) -> Result<(), String> {
     Ok(())
 }
 
-/// A world that is led to a start. Nodes are named by their places, and each event is judged.
+/// Drives a world to a starting state, checking each event. Nodes are named by index.
 struct Stage<'a, const N: usize> {
     world: World<N>,
     atlas: &'a mut Atlas,
@@ -129,7 +132,7 @@ struct Stage<'a, const N: usize> {
 
 impl<const N: usize> Stage<'_, N> {
     fn divide(&mut self) -> Result<(), String> {
-        // They have other numbers than those of the search.
+        // Use command numbers that the search does not.
         self.propose(0, 8)?;
         self.propose(0, 9)?;
         self.world.lose_all();
@@ -193,7 +196,8 @@ impl<const N: usize> Stage<'_, N> {
         has_seen.then_some(()).ok_or_else(|| "no witness was shown the command".to_owned())
     }
 
-    /// A node asks for pre-votes until its timeout has passed again: only then it asks for entries.
+    /// Lets a node ask for pre-votes until its timeout passes again; only then does it ask for
+    /// entries.
     fn campaign_in_vain(&mut self, node: usize) -> Result<(), String> {
         (0..10).try_for_each(|_| self.happen(node, Cause::Wait))?;
         self.world.lose_all();
@@ -206,7 +210,7 @@ impl<const N: usize> Stage<'_, N> {
         self.expect(node, |face| face.log.len() == before + 1)
     }
 
-    /// Delivers what is on its way among these nodes, and lets one of them wait, until it looks like this.
+    /// Delivers datagrams among these nodes, and advances `node`'s clock, until `is_there` holds.
     fn drive(
         &mut self,
         node: usize,
@@ -225,7 +229,7 @@ impl<const N: usize> Stage<'_, N> {
         self.expect(node, is_there)
     }
 
-    /// Delivers all that is on its way among these nodes, and the answers.
+    /// Delivers all datagrams among these nodes, and their replies.
     fn exchange(&mut self, among: &[usize]) -> Result<(), String> {
         while let Some(arrival) = self.next_arrival(among) {
             self.follow(arrival)?;

@@ -35,7 +35,7 @@ fn search_of<const N: usize>(start: Start, left: Left, threads: usize) -> Search
     Search::new(worlds[0], atlases, Seen::new(1 << 24), Limits { until, atlas_bytes: 1 << 30 })
 }
 
-/// How many states there are up to this length, and what was reached.
+/// Searches to this depth, and returns the number of states and the statistics.
 fn go<const N: usize>(mut search: Search<N>, events: u8) -> (u64, Reached) {
     let reached = (1..=events).map(|events| search.go(events).unwrap()).last().unwrap();
     (search.states(), reached)
@@ -73,7 +73,7 @@ fn changes_of_the_members_in_one_order_reach_all_that_they_reach_in_any() {
 #[test]
 fn threads_go_through_the_same_states() {
     let [one, two] = [1, 2].map(|threads| go(search(Start::Formed, LEFT, threads), 6).0);
-    // The start itself is not counted, unless another thread comes back to it.
+    // The start itself is not counted, unless another thread returns to it.
     assert!(one.abs_diff(two) <= 1, "{one} {two}");
 }
 
@@ -114,7 +114,7 @@ fn what_must_not_be_is_found_with_its_run() {
     let found = (1..20).find_map(|events| search.go(events).err()).unwrap();
     let End::Wrong { why, run } = found else { panic!("{found:?}") };
     assert!(why.contains(&format!("could still win term {newest}")), "{why}");
-    // Somebody waits, asks for a pre-vote and is answered.
+    // A node times out, asks for a pre-vote and is answered.
     assert!(run.len() >= 3, "{run:?}");
     assert_eq!(search.describe(&run).len(), run.len());
 }

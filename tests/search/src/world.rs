@@ -1,35 +1,35 @@
-//! The members and what is on its way between them.
+//! The members and the datagrams in flight between them.
 
 use crate::atlas::{Atlas, Cause};
 use crate::hash::{mix_all, mix_twice};
 use crate::member::NODES;
 use crate::rules;
 
-/// What may still happen in a run.
+/// The remaining budget of each kind of event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Left {
-    /// Times that a clock runs on until something is due.
+    /// Times that a clock advances to its next timeout.
     pub timeouts: u8,
     /// Commands.
     pub entries: u8,
-    /// Changes of the members that a leader is asked for.
+    /// Membership changes requested of a leader.
     pub changes: u8,
     /// Crashes.
     pub crashes: u8,
-    /// Losses, each of all that is on one way.
+    /// Losses, each of all datagrams on one link.
     pub losses: u8,
     /// Datagrams that arrive twice.
     pub duplicates: u8,
-    /// Datagrams that overtake others on the same way.
+    /// Datagrams that overtake others on the same link.
     pub overtakings: u8,
-    /// Events whose writes a disk is late with.
+    /// Events whose disk writes are delayed.
     pub late_writes: u8,
     /// Crashes, losses, duplicates, overtakings and late writes together.
     pub faults: u8,
 }
 
 impl Left {
-    /// What is left after an event, with its faults counted together; none if there were too many.
+    /// Charges an event's faults to the total budget. `None` if that is exceeded.
     fn after(self, before: &Self) -> Option<Self> {
         let faults = before.faults.checked_sub(before.kinds() - self.kinds())?;
         if faults > 0 {
@@ -49,34 +49,33 @@ impl Left {
 pub enum Action {
     /// A datagram arrives.
     Arrive {
-        /// The way that it is on.
+        /// Its link.
         way: u8,
-        /// Its place there: the oldest is first.
+        /// Its position on the link, oldest first.
         place: u8,
         /// Whether it will arrive once more.
         again: bool,
-        /// Whether the disk is late with what is written then.
+        /// Whether the resulting disk writes are delayed.
         is_late: bool,
     },
-    /// All that is on a way is lost.
+    /// All datagrams on a link are lost.
     Lose {
-        /// The way.
+        /// The link.
         way: u8,
     },
-    /// Something else happens to a node.
+    /// Any other event at a node.
     Happen {
         /// The node.
         node: u8,
-        /// What.
+        /// The event.
         cause: Cause,
-        /// Whether the disk is late with what is written then.
+        /// Whether the resulting disk writes are delayed.
         is_late: bool,
     },
 }
 
 impl Action {
-    /// The node that it happens to, if it is one that leaves the others and what is on its way to them as they are,
-    /// but for datagrams that it adds there.
+    /// The node that it happens to, if it affects other nodes only by sending them datagrams.
     fn node(self) -> Option<usize> {
         match self {
             Self::Arrive { way, again: false, .. } => Some(ends(way).1),
@@ -89,22 +88,22 @@ impl Action {
         matches!(self, Self::Happen { cause: Cause::Propose(_), .. })
     }
 }
-/// All there is at one moment.
+/// The global state.
 #[derive(Clone, Copy, Debug)]
 pub struct World<const N: usize = NODES> {
     /// The states of the members.
     pub members: [u32; N],
     /// By sender and receiver.
     ways: [[Way; N]; N],
-    /// What was seen of elections, by term: see [`rules`].
+    /// The record of elections, by term: see [`rules`].
     pub terms: [u32; TERMS],
-    /// What was committed.
+    /// The atlas number of the record of commits.
     pub annals: u32,
-    /// No run goes on when a node enters a later one.
+    /// A run ends when a node enters a later term than this.
     pub last_term: u8,
-    /// What may still happen.
+    /// The remaining budget of events.
     pub left: Left,
-    /// The most datagrams that the last event has put on one way.
+    /// The most datagrams that the last event put on one link.
     burst: u8,
 }
 
@@ -139,14 +138,14 @@ impl Way {
 }
 
 impl<const N: usize> World<N> {
-    /// These members, with nothing on its way and nothing seen.
+    /// A world of these members, with no datagrams in flight and no history.
     #[must_use]
     pub fn new(members: [u32; N], annals: u32) -> Self {
         let (ways, terms) = ([[Way::default(); N]; N], [0; TERMS]);
         Self { members, ways, terms, annals, last_term: u8::MAX, left: Left::default(), burst: 0 }
     }
 
-    /// What may happen next. Some of it comes to nothing: see [`act`](Self::act).
+    /// Lists the possible next events. Some have no result: see [`act`](Self::act).
     pub fn actions(&self, atlas: &Atlas, actions: &mut Vec<Action>) {
         actions.clear();
         let left = self.left;
@@ -199,7 +198,7 @@ impl<const N: usize> World<N> {
         }
     }
 
-    /// The ways that something is on, with their numbers.
+    /// The non-empty links, with their numbers.
     fn busy_ways(&self) -> impl Iterator<Item = (u8, &Way)> {
         let ways = self.ways.as_flattened().iter().enumerate().filter(|(_, on_it)| on_it.count > 0);
         ways.map(|(place, on_it)| (way(place / N, place % N), on_it))
@@ -215,12 +214,13 @@ impl<const N: usize> World<N> {
         &mut self.ways[from][to]
     }
 
-    /// Whether the same world is reached from `before` with these two events in the other order: `first` has led from
-    /// there to here, and `second` may come next.
+    /// Whether two events commute, so that the other order reaches the same world from `before`.
+    /// `first` led from there to here, and `second` may come next.
     ///
-    /// They happen to two nodes, and the second one was possible already. Each takes a datagram from the front of a
-    /// way, or from a place that stays the same, and adds others at the ends of ways that the other does not add to.
-    /// Proposals have numbers, and a way that is full loses something: those are left out.
+    /// They must happen at different nodes, and the second must have been enabled already. Each
+    /// takes a datagram from the front of a link, or from a position that does not shift, and
+    /// appends to links that the other does not. Proposals are numbered and full links drop
+    /// datagrams, so those cases are excluded.
     #[must_use]
     pub fn may_swap(&self, before: &Self, first: Action, second: Action) -> bool {
         let (Some(one), Some(other)) = (first.node(), second.node()) else { return false };
@@ -235,11 +235,11 @@ impl<const N: usize> World<N> {
         one != other && was_possible && !are_proposals && has_room(before) && has_room(self)
     }
 
-    /// Whether the last event has kept to what [`may_swap`](Self::may_swap) counts on. A node may send more: then it is
-    /// the search that would be wrong.
+    /// Checks that the last event sent no more than [`may_swap`](Self::may_swap) assumes. A node
+    /// may legitimately send more, but the search would then be unsound.
     ///
     /// # Errors
-    /// How much was sent.
+    /// If too many datagrams were sent.
     pub fn check_burst(self) -> Result<Self, String> {
         if usize::from(self.burst) > MOST_ON_ONE_WAY - ROOMY {
             return Err(format!("{} datagrams at once are too many for the search", self.burst));
@@ -247,15 +247,15 @@ impl<const N: usize> World<N> {
         Ok(self)
     }
 
-    /// Whether an event happens to an earlier node than another one: of two that may be swapped it comes first.
+    /// Whether `one` happens at an earlier node than `other`, and so comes first if they commute.
     #[must_use]
     pub fn comes_first(one: Action, other: Action) -> bool {
         one.node() < other.node()
     }
-    /// The world after an event; none if that leads beyond the last term, or is the same as another event.
+    /// The world after an event; `None` if it passes the last term or duplicates another event.
     ///
     /// # Errors
-    /// What must not be.
+    /// The rule that the event broke.
     pub fn act(&self, atlas: &mut Atlas, action: Action) -> Result<Option<Self>, String> {
         let mut next = Self { burst: 0, ..*self };
         let (node, cause, is_late) = match action {
@@ -320,7 +320,7 @@ impl<const N: usize> World<N> {
         Some(Self { left: self.left.after(&before.left)?, ..self })
     }
 
-    /// Two numbers for everything that decides what can happen from here on.
+    /// Two hashes of everything that determines the world's future.
     #[must_use]
     pub fn key(&self, atlas: &Atlas) -> (u64, u64) {
         let members = self.members.map(|member| atlas.spot(member).print);
@@ -336,36 +336,36 @@ impl<const N: usize> World<N> {
         mix_twice(members.into_iter().chain(terms).chain(rest).chain(ways))
     }
 
-    /// The datagram at a place of a way.
+    /// The datagram at a position on a link.
     #[must_use]
     pub fn datagram(&self, way: u8, place: u8) -> u32 {
         self.on(way).datagrams[usize::from(place)]
     }
 
-    /// All that is on its way is lost.
+    /// Drops all datagrams in flight.
     pub fn lose_all(&mut self) {
         self.ways = [[Way::default(); N]; N];
     }
 }
 
-/// The number of the way from one member to another.
+/// The number of the link from one member to another.
 const fn way(from: usize, to: usize) -> u8 {
     (from << 4 | to) as u8
 }
 
-/// The members at the ends of a way.
+/// The sender and receiver of a link.
 #[must_use]
 pub fn ends(way: u8) -> (usize, usize) {
     (usize::from(way >> 4), usize::from(way & 15))
 }
 
-/// A datagram too many pushes the oldest one out, which is lost.
+/// The capacity of a link. Beyond it, the oldest datagram is lost.
 const MOST_ON_ONE_WAY: usize = 8;
 
-/// A way with this many has room for all that a node sends at once.
+/// A link with at most this many datagrams can take everything that a node sends at once.
 const ROOMY: usize = 4;
 
-/// How many terms there are at most, with those before the search.
+/// The maximum number of terms, including those before the search.
 pub const TERMS: usize = 16;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Somebody on the network who has no key.
+//! An adversary on the network, without a key.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,18 +10,18 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 
 use crate::relay::{Passed, Tap, Way};
 
-/// Sends what it has heard on a relay again: as it was, changed, to others and back to its sender, and what
-/// it has made up. Its faults of the relay hold back and lose. It ends with this value, and after a minute.
+/// Replays a relay's datagrams unchanged, modified, redirected or reflected, and forges others.
+/// Delay and loss are left to the relay's faults. It stops when dropped, or after a minute.
 pub struct Adversary {
     is_over: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Adversary {
-    /// Begins to send about this many datagrams a second.
+    /// Starts sending about `rate` datagrams per second.
     ///
     /// # Panics
-    /// If there is no thread.
+    /// If the thread cannot be spawned.
     #[must_use]
     pub fn start(tap: Tap, seed: u64, rate: u32) -> Self {
         let is_over = Arc::new(AtomicBool::new(false));
@@ -53,7 +53,7 @@ impl Drop for Adversary {
     }
 }
 
-/// What becomes of a datagram that was heard.
+/// Tampers with a recorded datagram.
 fn meddle(random: &mut Xoshiro256PlusPlus, passed: Passed, ends: usize) -> Passed {
     let Passed { way, mut datagram } = passed;
     let mut below =

@@ -1,7 +1,7 @@
-//! What concurrent clients have changed and seen of several keys at once, and whether it is linearizable.
+//! A history of concurrent multi-key changes and lists, and its linearizability check.
 //!
-//! A change has conditions, and happens as a whole or not at all; a list shows all keys. So the keys are judged
-//! together, by the same judge as in [`History`](crate::History).
+//! A change is conditional and atomic, and a list shows all keys. So the keys are checked together,
+//! not one by one as in [`History`](crate::History).
 
 use todc_utils::linearizability::WGLChecker;
 use todc_utils::linearizability::history::{Action, History as Actions};
@@ -13,12 +13,12 @@ pub const CHANGED_KEYS: usize = 3;
 /// The value of each key, if it has one.
 pub type Values = [Option<u64>; CHANGED_KEYS];
 
-/// A change: each key that is named in `expected` must have that value, or none; then those in `to` get theirs.
+/// A change: if every key in `expected` has that value (or is unset), the keys in `to` are set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyChange {
-    /// What must hold, by key.
+    /// The conditions, by key.
     pub expected: Vec<(usize, Option<u64>)>,
-    /// What the keys get; none deletes one. No value is written twice.
+    /// The new values; `None` deletes a key. No value is written twice.
     pub to: Vec<(usize, Option<u64>)>,
 }
 
@@ -32,37 +32,36 @@ enum What {
 /// Changes and lists, in the order of their calls.
 #[derive(Clone, Debug, Default)]
 pub struct ChangeHistory {
-    /// When each one was called, what it was, and when it was answered, if it was.
+    /// Each operation's call time, contents and answer time, if any.
     operations: Vec<(u64, What, Option<u64>)>,
     moments: u64,
 }
 
 impl ChangeHistory {
-    /// A moment, which is later than all before.
+    /// Returns a new logical timestamp.
     pub const fn now(&mut self) -> u64 {
         self.moments += 1;
         self.moments
     }
 
-    /// A change that began then has ended now: it happened, or a condition did not hold.
+    /// Records a completed change, which either happened or failed a condition.
     pub fn changed(&mut self, called: u64, change: KeyChange, has_happened: bool) {
         let now = self.now();
         self.operations.push((called, What::Change(change, Some(has_happened)), Some(now)));
     }
 
-    /// A change that began then may take effect at any time from then on, or never.
+    /// Records a change that may take effect at any time after its call, or never.
     pub fn lost(&mut self, called: u64, change: KeyChange) {
         self.operations.push((called, What::Change(change, None), None));
     }
 
-    /// A list that was asked for then has shown this.
+    /// Records a completed list and its result.
     pub fn listed(&mut self, called: u64, values: Values) {
         let now = self.now();
         self.operations.push((called, What::List(values), Some(now)));
     }
 
-    /// How many changes have happened, how many have met a condition that did not hold, and how many lists there
-    /// were.
+    /// The numbers of successful changes, of changes that failed a condition, and of lists.
     #[must_use]
     pub fn counts(&self) -> [usize; 3] {
         let count =

@@ -1,4 +1,4 @@
-//! A client of nodes, each of whose operations ends within a given time.
+//! A client whose operations each have a time limit.
 
 mod keys;
 
@@ -17,13 +17,13 @@ use num_bigint::{BigInt, Sign};
 use rand_core::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 
-/// A session with some nodes, or with a single one: reads of a single node are its own.
+/// A session with one or more nodes. With a single node, that node answers all reads.
 pub struct Client {
     client: Box<Inner>,
     socket: UdpSocket,
     started: Instant,
     clock: Ticks,
-    /// What seals its datagrams, if it has keys.
+    /// Its sealing state, if it has keys.
     sealing: Option<Box<ClientSealing>>,
     outgoing: Box<[u8]>,
     incoming: Box<[u8]>,
@@ -44,7 +44,7 @@ impl Client {
     /// A client on this socket. Nothing is sent yet.
     ///
     /// # Errors
-    /// When there is no server, or too many.
+    /// If there are no servers, or too many.
     pub fn new(socket: UdpSocket, servers: &[SocketAddr], seed: u64) -> io::Result<Self> {
         let options = ClientOptions {
             cluster: CLUSTER,
@@ -68,7 +68,7 @@ impl Client {
         })
     }
 
-    /// The same, whose datagrams are sealed.
+    /// Like [`new`](Self::new), but seals datagrams.
     ///
     /// # Errors
     /// As [`new`](Self::new), and when the keys cannot be used together.
@@ -100,7 +100,7 @@ impl Client {
         self.put(key.as_bytes(), &value.to_le_bytes(), limit)
     }
 
-    /// Sets a key of any bytes to a value of any.
+    /// Sets a key to a value, both arbitrary bytes.
     ///
     /// # Errors
     /// `Failure`, after at most `limit`.
@@ -132,7 +132,7 @@ impl Client {
         })
     }
 
-    /// How the server at this place is.
+    /// The status of the server with this index.
     ///
     /// # Errors
     /// `Failure`, after at most `limit`.
@@ -144,7 +144,7 @@ impl Client {
         })
     }
 
-    /// Changes the members, and gives the version of the configuration that this makes.
+    /// Changes the membership, and returns the new configuration's version.
     ///
     /// # Errors
     /// `Failure`, after at most `limit`.
@@ -179,7 +179,7 @@ impl Client {
         })
     }
 
-    /// Has leadership transferred to this node.
+    /// Requests a transfer of leadership to this node.
     ///
     /// # Errors
     /// `Failure`, after at most `limit`.
@@ -244,7 +244,7 @@ impl Client {
         loop {
             self.pass_time();
             match self.client.poll(&mut self.outgoing) {
-                // Whatever keeps it from leaving is loss.
+                // Treat any send error as loss.
                 Some(ClientEvent::Send { to, datagram }) => match &mut self.sealing {
                     None => drop(self.socket.send_to(datagram, to)),
                     Some(sealing) => {
@@ -289,7 +289,7 @@ impl Client {
                     sealing.open(from.into(), datagram, self.clock, &mut transmit(&self.socket))
                 });
                 if let Ok(Some(length)) = opened {
-                    // What is of no use is counted by the client.
+                    // The client counts dropped datagrams itself.
                     let _counted = self.client.step(from, &self.incoming[..length]);
                 }
             }
@@ -318,9 +318,9 @@ fn big(integer: Integer<'_>) -> BigInt {
     BigInt::from_bytes_le(sign, integer.magnitude())
 }
 
-/// What `coracle` calls its clusters.
+/// The cluster id that `coracle` uses.
 const CLUSTER: ClusterId = ClusterId(u64::from_le_bytes(*b"coracle\0"));
 const DATAGRAM: usize = 1200;
 const MOST_SERVERS: usize = 8;
-/// Zero would mean for ever.
+/// A timeout of zero is not allowed.
 const SHORTEST_WAIT: Duration = Duration::from_micros(1);

@@ -1,11 +1,11 @@
-//! What becomes of a datagram, drawn from a seed.
+//! The fate of each datagram, drawn from a seed.
 
 use std::time::Duration;
 
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
-/// How one way between two ends treats its datagrams. By default it is a good one.
+/// The faults of one direction of a link. The default has none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Faults {
     /// Nothing passes.
@@ -16,11 +16,11 @@ pub struct Faults {
     pub doubled: u32,
     /// Of a thousand, how many are held for `hold`, so that later ones overtake them.
     pub held: u32,
-    /// For how long those are held.
+    /// How long held datagrams are delayed.
     pub hold: Duration,
-    /// How long every datagram takes at least.
+    /// The minimum delay.
     pub delay: Duration,
-    /// How much longer it takes at most; drawn for each.
+    /// The maximum random extra delay.
     pub jitter: Duration,
 }
 
@@ -32,16 +32,16 @@ impl Faults {
     }
 }
 
-/// What becomes of one datagram.
+/// The fate of one datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Cut,
     Lost,
-    /// How long until it leaves, and its copy if it has one.
+    /// Its delay, and that of its duplicate if it has one.
     Leaves(Duration, Option<Duration>),
 }
 
-/// The fates of one way, which are the same for the same seed, faults and place in the order.
+/// The fates on one link, determined by the seed, the faults and each datagram's position.
 #[derive(Debug)]
 pub(crate) struct Fates {
     random: Xoshiro256PlusPlus,
@@ -53,7 +53,8 @@ impl Fates {
         Self { random: Xoshiro256PlusPlus::seed_from_u64(mixed) }
     }
 
-    /// Draws the next one. It always draws as often, so that a fault does not move all that follow.
+    /// Draws the next fate. The number of draws is constant, so one fault does not shift later
+    /// ones.
     pub(crate) fn next(&mut self, faults: &Faults) -> Fate {
         let mut is_hit = |of_thousand: u32| self.random.next_u64() % 1000 < u64::from(of_thousand);
         let (is_lost, is_doubled) = (is_hit(faults.lost), is_hit(faults.doubled));

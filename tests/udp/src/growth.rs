@@ -1,13 +1,13 @@
-//! Whether something that was measured for a long time still grows.
+//! Detects whether a quantity keeps growing during a long run.
 
-/// What was measured at even intervals, of something that may rise and fall but has to stay where it is.
+/// Evenly spaced samples of a quantity that may fluctuate but must not grow.
 #[derive(Clone, Debug, Default)]
 pub struct Growth {
     samples: Vec<u64>,
 }
 
 impl Growth {
-    /// The next sample.
+    /// Adds a sample.
     pub fn push(&mut self, sample: u64) {
         self.samples.push(sample);
     }
@@ -29,7 +29,7 @@ impl Growth {
     /// Whether it still grows after the first quarter: the median of each further one is above that of the one
     /// before, and the last is above the second by more than a twentieth and more than `slack`.
     ///
-    /// Medians take no notice of a peak, and what goes up and down by chance seldom rises twice.
+    /// Medians ignore spikes, and random fluctuation seldom rises twice in a row.
     #[must_use]
     pub fn goes_on(&self, slack: u64) -> bool {
         let [_, second, third, last] = self.medians();

@@ -1,4 +1,4 @@
-//! What concurrent clients asked for and were told, and whether it is linearizable. Each key is judged alone.
+//! A history of concurrent operations, and its linearizability check. Keys are checked separately.
 
 mod order;
 
@@ -7,7 +7,7 @@ use std::fmt::Write;
 
 use order::Done;
 
-/// Names an operation of a history.
+/// Identifies an operation in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OperationId(usize);
 
@@ -24,7 +24,7 @@ struct Operation {
     called: u64,
     what: What,
     end: End,
-    /// What the store calls the value that it wrote, if it told.
+    /// The version of the value that it wrote, if the store reported one.
     version: Option<u64>,
 }
 
@@ -32,11 +32,11 @@ struct Operation {
 enum What {
     /// No value is written twice.
     Write(u64),
-    /// What it saw, once it is answered.
+    /// The value read, once it is answered.
     Read(Option<u64>),
-    /// A write that happens only where this is the value.
+    /// A write that happens only if the key has the expected value.
     Swap(Option<u64>, u64),
-    /// A write that did not happen, as this was not the value, and the version of what was.
+    /// A failed conditional write: the expected value, and the version found instead.
     Unmet(Option<u64>, u64),
 }
 
@@ -50,31 +50,32 @@ enum End {
 }
 
 impl History {
-    /// A write begins, of a value that no other write writes.
+    /// Records the call of a write, whose value must be unique.
     pub fn write(&mut self, key: usize, value: u64) -> OperationId {
         self.call(key, What::Write(value))
     }
 
-    /// A read begins.
+    /// Records the call of a read.
     pub fn read(&mut self, key: usize) -> OperationId {
         self.call(key, What::Read(None))
     }
 
-    /// A write begins that happens only where the key has this value, or none.
+    /// Records the call of a write that happens only if the key has the `expected` value.
     pub fn swap(&mut self, key: usize, expected: Option<u64>, value: u64) -> OperationId {
         self.call(key, What::Swap(expected, value))
     }
 
-    /// A write has happened, and has made this version.
+    /// Records that a write succeeded with this version.
     pub fn happened(&mut self, id: OperationId, version: u64) {
         self.operations[id.0].version = Some(version);
         self.acknowledge(id);
     }
 
-    /// A write has met another value than it expected, of this version. Zero means that there was none.
+    /// Records that a conditional write found another value, of this version. Zero means an unset
+    /// key.
     ///
     /// # Panics
-    /// If it expected nothing.
+    /// If the operation is not a conditional write.
     pub fn unmet(&mut self, id: OperationId, version: u64) {
         let What::Swap(expected, _) = self.operations[id.0].what else {
             panic!("{id:?} is no swap")
@@ -83,19 +84,19 @@ impl History {
         self.acknowledge(id);
     }
 
-    /// A write was acknowledged.
+    /// Records that a write was acknowledged.
     pub fn acknowledge(&mut self, id: OperationId) {
         let moment = self.moment();
         self.operations[id.0].end = End::At(moment);
     }
 
-    /// A read has seen this value, or none.
+    /// Records the result of a read.
     pub fn answer(&mut self, id: OperationId, value: Option<u64>) {
         self.operations[id.0].what = What::Read(value);
         self.acknowledge(id);
     }
 
-    /// An operation has no effect.
+    /// Records that an operation had no effect.
     pub fn refuse(&mut self, id: OperationId) {
         self.operations[id.0].end = End::Never;
     }
@@ -106,7 +107,7 @@ impl History {
         self.operations.iter().filter(|operation| matches!(operation.end, End::At(_))).count()
     }
 
-    /// How many may have happened, or not.
+    /// The number of writes with an unknown outcome.
     #[must_use]
     pub fn unanswered(&self) -> usize {
         let is_open = |operation: &&Operation| {
@@ -118,7 +119,7 @@ impl History {
     /// Whether there is an order of each key's operations that explains all answers.
     ///
     /// # Errors
-    /// The history of a key that has none, up to the answer that cannot be explained.
+    /// The history of a key that has no such order, up to the first inexplicable answer.
     pub fn check(&self) -> Result<(), String> {
         let keys = self.operations.iter().map(|operation| operation.key + 1).max().unwrap_or(0);
         match (0..keys).find(|&key| !self.is_key_linearizable(key, u64::MAX)) {
@@ -138,7 +139,7 @@ impl History {
         self.moments
     }
 
-    /// Whether what was known of a key at this moment can be explained. Later answers are not there yet.
+    /// Whether a key's history up to this moment is linearizable, ignoring later answers.
     fn is_key_linearizable(&self, key: usize, moment: u64) -> bool {
         what_was_done(self.known(key, moment)).is_some_and(|done| order::is_there(&done))
     }
@@ -151,7 +152,7 @@ impl History {
         })
     }
 
-    /// The first moment at which nothing explains the key any more is found by halving.
+    /// Describes a key's history up to its first inconsistency, found by bisection.
     fn describe(&self, key: usize) -> String {
         let (mut sound, mut broken) = (0, self.moments);
         while sound + 1 < broken {
@@ -169,11 +170,11 @@ impl History {
     }
 }
 
-/// What the operations of one key have seen and written; nothing if one of them contradicts itself.
+/// What each operation on one key read and wrote; `None` if one contradicts itself.
 ///
-/// A write without an answer has no end: at any time after its call it explains what was seen of it, and disturbs
-/// nobody before. A swap without an answer has happened if its value was seen. If it was not, it may as well not
-/// have happened: what came next has written over it.
+/// An unanswered write has no end: it can take effect at any time after its call. An unanswered
+/// swap happened if its value was seen. Otherwise it can be treated as not having happened, since
+/// the next write overwrote it.
 fn what_was_done(operations: impl Iterator<Item = Operation>) -> Option<Vec<Done>> {
     let operations: Vec<Operation> = operations.collect();
     let made: HashMap<u64, u64> = operations.iter().filter_map(Operation::made).collect();
@@ -216,7 +217,7 @@ fn what_was_done(operations: impl Iterator<Item = Operation>) -> Option<Vec<Done
 }
 
 impl Operation {
-    /// The version that it made, and of what value.
+    /// The version and value that it wrote.
     const fn made(&self) -> Option<(u64, u64)> {
         match (self.version, self.what) {
             (Some(version), What::Write(value) | What::Swap(_, value)) => Some((version, value)),

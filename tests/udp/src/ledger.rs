@@ -1,41 +1,41 @@
-//! What was added to a number, and whether the number says so.
+//! Tracks additions to a number, and checks the sum against them.
 
 use std::fmt::Write;
 
 use num_bigint::{BigInt, BigUint};
 
-/// Additions, each of a power of eight of its own: so each digit of the sum says how often one of
-/// them took effect.
+/// Each addition is a distinct power of eight, so each octal digit of the sum shows how often one
+/// took effect.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
     additions: Vec<Standing>,
 }
 
-/// What is known of an addition.
+/// The known outcome of an addition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
     /// It took effect, once.
     Acknowledged,
     /// It may have taken effect, once.
     Unknown,
-    /// It has none.
+    /// It had no effect.
     Refused,
 }
 
 impl Ledger {
-    /// A new addition: its place and its operand. Until more is said it may take effect.
+    /// Starts an addition, and returns its index and operand. Its outcome is initially unknown.
     pub fn begin(&mut self) -> (usize, BigInt) {
         let place = self.additions.len();
         self.additions.push(Standing::Unknown);
         (place, BigInt::from(BigUint::from(1_u8) << (BITS * place)))
     }
 
-    /// The addition at this place was acknowledged.
+    /// Records that an addition was acknowledged.
     pub fn acknowledge(&mut self, place: usize) {
         self.additions[place] = Standing::Acknowledged;
     }
 
-    /// The addition at this place was refused.
+    /// Records that an addition was refused.
     pub fn refuse(&mut self, place: usize) {
         self.additions[place] = Standing::Refused;
     }
@@ -46,8 +46,8 @@ impl Ledger {
         self.additions.iter().filter(|standing| **standing == Standing::Acknowledged).count()
     }
 
-    /// Whether the sum has every addition that is acknowledged here once, and none at all twice: it
-    /// may have been read while more were made.
+    /// Checks that the sum has every acknowledged addition once, and none twice. The sum may have
+    /// been read while more were made.
     ///
     /// # Errors
     /// Names the additions that took effect too often or not at all.

@@ -1,12 +1,13 @@
 //! The kit for tests with real sockets and clocks: [`ports`], [`members`], [`waiting`] and checkers.
 //!
-//! [`Relay`] is a network on the loopback interface that loses, doubles, delays and reorders
-//! datagrams by a seed, and needs no privileges. [`Client`] speaks to nodes within a bounded time.
-//! An [`Adversary`] on that network repeats, changes and forges datagrams, and has no key.
-//! [`Ledger`] knows what was acknowledged, [`History`] whether answers can be explained, and [`ChangeHistory`]
-//! the same of changes and lists of several keys.
+//! [`Relay`] is an unprivileged network on the loopback interface that loses, duplicates, delays
+//! and reorders datagrams according to a seed. [`Client`] talks to nodes with a time limit. An
+//! [`Adversary`] without a key replays, modifies and forges datagrams on that network. [`Ledger`]
+//! tracks acknowledged additions, [`History`] checks linearizability, and [`ChangeHistory`] does so
+//! for changes and lists of several keys.
 //!
-//! The tests themselves are `host/tests/udp`: cargo names the program to its own package only.
+//! The tests themselves are in `host/tests/udp`, since cargo gives a program's path only to its own
+//! package.
 
 mod adversary;
 mod changes;

@@ -1,9 +1,8 @@
-//! A cluster in virtual time, on a network that loses by a seed: what loss costs, to the last digit.
+//! A cluster in virtual time on a network with seeded loss, to measure the cost of loss exactly.
 //!
-//! The core is the real one, and so are its datagrams. Time is counted in microseconds. A node is
-//! busy for a while with each datagram that it takes or sends, and so is its client; a datagram is
-//! on its way for a while. No process is ever late. So a figure from here repeats exactly, and one
-//! from real processes shows what machines add to it.
+//! The core and its datagrams are real. Time is in microseconds. Each datagram keeps its sender and
+//! receiver busy for a while, and takes time in flight. No process is ever scheduled late. So these
+//! figures are deterministic, and those of real processes show what machines add.
 
 pub mod links;
 pub mod profiles;
@@ -18,20 +17,20 @@ use coracle::{
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
-/// What is modelled.
+/// The parameters of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
-    /// What is drawn follows from it.
+    /// The seed for all random draws.
     pub seed: u64,
     /// Of a thousand datagrams between nodes, how many are lost.
     pub lost: u32,
     /// How many commands are in flight.
     pub inflight: usize,
-    /// For how long, in microseconds.
+    /// The duration, in microseconds.
     pub span: u64,
 }
 
-/// What came of it.
+/// The results of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
     /// How many commands were answered.
@@ -44,15 +43,15 @@ pub struct Outcome {
     pub lost: u64,
     /// How often there was a new leader.
     pub elections: u64,
-    /// Of all nodes: appends sent again because a timer ran out.
+    /// Appends resent after a timeout, across all nodes.
     pub retransmissions: u64,
-    /// Of all nodes: appends refused because the entry before was not there.
+    /// Appends refused for a missing previous entry, across all nodes.
     pub mismatches: u64,
-    /// What nodes sent to each other, in bytes, without the headers of IP and UDP.
+    /// Bytes sent between nodes, excluding IP and UDP headers.
     pub bytes: u64,
 }
 
-/// Runs it.
+/// Runs a plan.
 ///
 /// # Panics
 /// When the core breaks a promise.
@@ -75,7 +74,7 @@ pub fn run(plan: &Plan) -> Outcome {
 }
 
 impl Outcome {
-    /// The latency below which this part of all latencies lie, in microseconds.
+    /// The latency at this quantile, in microseconds.
     #[must_use]
     pub fn quantile(&self, of_thousand: usize) -> u64 {
         let place = self.latencies.len().saturating_sub(1) * of_thousand / 1000;
@@ -102,7 +101,7 @@ struct Model {
     random: Xoshiro256PlusPlus,
     lost: u32,
     timing: Timing,
-    /// The shortest and the longest time for which a datagram between nodes is on its way.
+    /// The minimum and maximum one-way delay between nodes.
     way: (u64, u64),
     /// Whether members keep entries that all of them have.
     keeps_log: bool,
@@ -129,10 +128,10 @@ enum Event {
     Arrives(usize, Arrival),
     /// A member is free again.
     Turns(usize),
-    /// A member's timer runs out, unless it was set anew since.
+    /// A member's timer fires, unless it has been reset since.
     Timer(usize, u64),
     Answered(u64),
-    /// A client looks whether its command was answered.
+    /// A client checks whether its command was answered.
     Looks(usize, u64),
 }
 
@@ -183,7 +182,7 @@ impl Model {
                 }
                 Event::Timer(place, set) if set == self.timers[place] => self.turn(place),
                 Event::Timer(..) => {}
-                // What had arrived may have been taken with something else.
+                // An earlier turn may already have emptied the inbox.
                 Event::Turns(place) if self.inboxes[place].is_empty() => {}
                 Event::Turns(place) if at >= self.busy[place] => self.turn(place),
                 Event::Turns(place) => self.schedule(self.busy[place], Event::Turns(place)),
@@ -197,7 +196,7 @@ impl Model {
         self.now = end;
     }
 
-    /// A member takes all that has arrived, and does all that follows.
+    /// Handles a member's inbox and all resulting work.
     fn turn(&mut self, place: usize) {
         let mut busy = self.now;
         self.members[place].tick(Ticks(self.now - self.clocks[place]));
@@ -224,7 +223,7 @@ impl Model {
         }
     }
 
-    /// Whoever does not lead drops it; its client looks again.
+    /// Proposes a command. A member that does not lead drops it, and the client retries.
     fn propose(&mut self, place: usize, command: u64) {
         let mut bytes = [0; COMMAND_BYTES];
         bytes[..8].copy_from_slice(&command.to_le_bytes());
@@ -301,7 +300,7 @@ impl Model {
         self.send_command(slot);
     }
 
-    /// To whoever leads the latest term, or else later.
+    /// Sends a command to the current leader, or retries later if there is none.
     fn send_command(&mut self, slot: usize) {
         let command = self.slots[slot].command;
         let Some(leader) = self.leader() else {
@@ -347,19 +346,19 @@ fn member(place: usize, seed: u64, timing: Timing) -> Member {
 }
 
 const NODES: usize = 3;
-/// With room for a member that replaces another.
+/// Includes capacity for a member that replaces another.
 const CAPACITY: usize = NODES + 1;
 const COMMAND_BYTES: usize = 16;
 /// How long a datagram keeps its sender busy, and its receiver, in microseconds.
 const WORK: u64 = 1;
-/// How long it is on its way, and its receiver not awake yet.
+/// A datagram's time in flight, including the receiver's wakeup.
 const WAY: u64 = 4;
-/// After so long a client asks again.
+/// The client's retry timeout.
 const PATIENCE: u64 = 30_000;
-/// By then there is a leader.
+/// The time allowed for electing the first leader.
 const FORMATION: u64 = 2_000_000;
 
-/// A host's.
+/// A host's default timing.
 const TIMING: Timing = Timing {
     heartbeat: Ticks(50_000),
     election_min: Ticks(150_000),

@@ -1,4 +1,4 @@
-//! The network between the ends: a socket that stands for each of them, and one thread.
+//! A relay between endpoints, with one proxy socket for each and one thread.
 
 mod tap;
 
@@ -19,43 +19,43 @@ use crate::fate::{Fate, Fates, Faults};
 use tap::Tapped;
 pub use tap::{Passed, Tap};
 
-/// A direction between two ends, by their places: nodes first, then clients.
+/// A direction between two endpoints, by index: nodes first, then clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Way {
-    /// Whose datagrams they are.
+    /// The sender.
     pub from: usize,
-    /// Who gets them.
+    /// The receiver.
     pub to: usize,
 }
 
-/// What a relay did.
+/// Relay statistics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Datagrams that left, copies included.
+    /// Datagrams forwarded, including duplicates.
     pub forwarded: u64,
-    /// Datagrams lost by chance.
+    /// Datagrams lost at random.
     pub lost: u64,
     /// Datagrams that a cut stopped.
     pub cut: u64,
-    /// Copies that left beside the first.
+    /// Duplicates forwarded.
     pub doubled: u64,
-    /// Datagrams that left after a later one of the same way.
+    /// Datagrams forwarded after a later one in the same direction.
     pub overtaken: u64,
-    /// Datagrams that did not leave at once.
+    /// Datagrams delayed.
     pub delayed: u64,
-    /// Datagrams from somebody who is no end.
+    /// Datagrams from unknown senders.
     pub strange: u64,
     /// Datagrams that a [`Tap`] has sent.
     pub forged: u64,
 }
 
-/// A network between ends on the loopback interface. It ends with this value.
+/// A network between endpoints on the loopback interface. It stops when dropped.
 ///
-/// Each end has an address of the relay under which all others know it: what they send there reaches it, and
-/// comes from the address under which it knows them.
+/// Each endpoint has a proxy address on the relay, by which all others know it. A datagram sent
+/// there reaches the endpoint from the sender's proxy address.
 pub struct Relay {
     shared: Arc<Shared>,
-    /// By end: where the others send what is for it.
+    /// Each endpoint's proxy address.
     addresses: Vec<SocketAddr>,
     waker: Arc<Waker>,
     thread: Option<JoinHandle<io::Result<()>>>,
@@ -74,18 +74,17 @@ struct State {
     longest: usize,
     fates: Fates,
     counts: Counts,
-    /// The number of the next datagram, and the last number that has left.
+    /// The number of the next datagram, and the last number forwarded.
     next: u64,
     last: u64,
 }
 
 impl Relay {
-    /// A network without faults between nodes, and between each client and each node. A client without an
-    /// address is a place for guests: a sender that is no end gets the one that was taken the longest
-    /// ago.
+    /// Starts a fault-free network between nodes, and between each client and each node. A client
+    /// without an address is a guest slot: an unknown sender gets the least recently assigned one.
     ///
     /// # Errors
-    /// When there are no sockets.
+    /// If the sockets cannot be created.
     pub fn start(seed: u64, nodes: &[SocketAddr], clients: &[SocketAddr]) -> io::Result<Self> {
         let ends: Vec<SocketAddr> = nodes.iter().chain(clients).copied().collect();
         let poll = Poll::new()?;
@@ -120,25 +119,25 @@ impl Relay {
         Ok(Self { shared, addresses, waker, thread })
     }
 
-    /// Where all others send what is for this end.
+    /// The proxy address of an endpoint.
     #[must_use]
     pub fn address(&self, end: usize) -> SocketAddr {
         self.addresses[end]
     }
 
-    /// How many ends there are.
+    /// The number of endpoints.
     #[must_use]
     pub fn ends(&self) -> usize {
         self.shared.ends
     }
 
-    /// From now on this way treats its datagrams like this.
+    /// Sets the faults of one direction.
     pub fn set(&self, way: Way, faults: Faults) {
         let place = self.shared.place(way);
         self.shared.lock()[place].faults = faults;
     }
 
-    /// From now on all ways between these ends treat their datagrams like this.
+    /// Sets the faults of all directions between these endpoints.
     pub fn set_among(&self, ends: &[usize], faults: Faults) {
         for &from in ends {
             for &to in ends.iter().filter(|to| **to != from) {
@@ -147,7 +146,7 @@ impl Relay {
         }
     }
 
-    /// From now on all ways between these ends lose every datagram that is longer than this.
+    /// Drops datagrams longer than `longest` between these endpoints.
     pub fn narrow(&self, ends: &[usize], longest: usize) {
         for &from in ends {
             for &to in ends.iter().filter(|to| **to != from) {
@@ -157,7 +156,7 @@ impl Relay {
         }
     }
 
-    /// What happened on all ways so far.
+    /// The statistics of all directions together.
     #[must_use]
     pub fn counts(&self) -> Counts {
         let mut sum = Counts::default();
@@ -165,14 +164,14 @@ impl Relay {
         sum
     }
 
-    /// What happened on one way so far.
+    /// The statistics of one direction.
     #[must_use]
     pub fn counts_of(&self, way: Way) -> Counts {
         let place = self.shared.place(way);
         self.shared.lock()[place].counts
     }
 
-    /// Lets somebody in who hears and sends on all ways. What passes is recorded from now on.
+    /// Returns a tap that can read and inject in all directions, and starts recording traffic.
     #[must_use]
     pub fn tap(&self) -> Tap {
         Tap::new(Arc::clone(&self.shared), Arc::clone(&self.waker))
@@ -221,21 +220,21 @@ impl State {
     }
 }
 
-/// The thread's side.
+/// The state of the relay's thread.
 struct Carrier {
     shared: Arc<Shared>,
     poll: Poll,
     ends: Vec<SocketAddr>,
     places: HashMap<SocketAddr, usize>,
-    /// Places for guests; the next one comes first.
+    /// Guest slots, in the order in which they are assigned.
     guests: VecDeque<usize>,
-    /// By end: what stands for it where the others are concerned.
+    /// Each endpoint's proxy socket.
     sockets: Vec<UdpSocket>,
     waiting: BinaryHeap<Reverse<Waiting>>,
     order: u64,
 }
 
-/// A datagram that has not left. The fields' order is that of leaving.
+/// A delayed datagram. The field order determines the order of sending.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Waiting {
     at: Instant,
@@ -265,7 +264,7 @@ impl Carrier {
         Ok(())
     }
 
-    /// Takes everything that was sent to an end.
+    /// Reads all datagrams sent to an endpoint.
     fn receive(&mut self, to: usize) -> io::Result<()> {
         let mut buffer = [0; MOST_BYTES];
         loop {
@@ -275,14 +274,14 @@ impl Carrier {
                     None => self.shared.lock()[to].counts.strange += 1,
                 },
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
-                // News that nobody listened where an earlier datagram went.
+                // This reports that an earlier datagram reached a closed port.
                 Err(error) if error.kind() == ErrorKind::ConnectionRefused => {}
                 Err(error) => return Err(error),
             }
         }
     }
 
-    /// Which end this is, if there is a place for it.
+    /// The endpoint with this address, assigning a guest slot if needed and possible.
     fn place(&mut self, address: SocketAddr) -> Option<usize> {
         if let Some(place) = self.places.get(&address) {
             return Some(*place);
@@ -336,7 +335,7 @@ impl Carrier {
         }
     }
 
-    /// Sends what a tap has ordered.
+    /// Sends the datagrams that taps have queued.
     fn send_forged(&self) {
         let ordered = self.shared.tapped().take();
         for (place, datagram) in ordered {
@@ -347,7 +346,7 @@ impl Carrier {
         }
     }
 
-    /// Whatever keeps it from leaving is loss too.
+    /// Forwards a datagram, treating any error as loss.
     fn send(&self, place: usize, number: u64, datagram: &[u8]) {
         let (from, to) = (place / self.ends.len(), place % self.ends.len());
         let mut ways = self.shared.lock();
@@ -369,7 +368,7 @@ fn any_port() -> SocketAddr {
 const WAKER: Token = Token(usize::MAX);
 /// More than any node sends.
 const MOST_BYTES: usize = 2048;
-/// More than any test has on its way.
+/// More than any test has in flight.
 const MOST_WAITING: usize = 1 << 16;
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use std::sync::{Mutex, Once, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Like [`Instant`], but it stands still while a thread that is due does not get a processor. On an
-/// idle machine the two agree. Use `Instant` for lower bounds.
+/// Like [`Instant`], but it pauses while a thread that is due does not get a processor. On an idle
+/// machine the two agree. Use `Instant` for lower bounds.
 #[derive(Clone, Copy, Debug)]
 pub struct Stopwatch(Duration);
 

@@ -17,7 +17,7 @@ fn the_same_seed_gives_the_same_outcome() {
 fn a_lone_command_costs_four_datagrams_where_nothing_is_lost() {
     let Outcome { answered, sent, retransmissions, .. } = outcome(0, 1);
     assert!(answered > 5000, "{answered}");
-    // The heartbeats and the last command are not whole.
+    // Allow for heartbeats and the unfinished last command.
     assert!(sent.abs_diff(4 * answered) < 40, "{sent} for {answered}");
     assert_eq!(retransmissions, 0);
 }

@@ -1,4 +1,4 @@
-//! Rule 9: what a process does whose epoch is dead.
+//! Rule 9: the behaviour of a process whose epoch is dead.
 
 use super::{Effects, Process, Role, Rules};
 use crate::message::Kind;

@@ -75,7 +75,7 @@ impl Process {
         effects.elected = true;
     }
 
-    /// A leader sends what others lack, to members and to the learner.
+    /// Sends missing entries from a leader to the members and the learner.
     pub fn replicate(&self, effects: &mut Effects) -> bool {
         let Some((_, configuration)) = self.configuration() else { return false };
         if self.role != Role::Leader {
@@ -101,7 +101,7 @@ impl Process {
         true
     }
 
-    /// Rule 7: a leader takes a command once its no-op is committed.
+    /// Rule 7: a leader accepts a command once its no-op is committed.
     pub fn propose(&mut self, rules: &Rules, command: u8) -> bool {
         let is_ready = self.commit > 0 && self.log[usize::from(self.commit) - 1].term == self.term;
         if self.role != Role::Leader || !is_ready || self.is_hopeless() {
@@ -112,7 +112,7 @@ impl Process {
         true
     }
 
-    /// Commits what a majority has, of the own term only (section 5.4.2).
+    /// Commits entries of the current term that a majority holds (section 5.4.2).
     pub(super) fn advance(&mut self, rules: &Rules) {
         let by_id = rules.has(Mistake::LearnersCounted);
         for index in (self.commit + 1..=length(&self.log)).rev() {
@@ -204,7 +204,7 @@ impl Process {
                     *known = (*known).max(*matched);
                     self.advance(rules);
                 } else {
-                    // It is sent everything again: more than it needs, and never wrong.
+                    // Resend everything, which is wasteful but safe.
                     self.matched.insert(message.from, 0);
                 }
             }
@@ -215,7 +215,7 @@ impl Process {
         }
     }
 
-    /// Section 5.3: what matches now, if the entry before is there.
+    /// Section 5.3: appends entries and returns the match index, if the previous entry matches.
     fn append(
         &mut self,
         previous: u8,

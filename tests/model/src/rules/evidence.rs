@@ -1,10 +1,10 @@
-//! Rules 2 and 8: what a process knows of the others, and when nothing can come of its epoch.
+//! Rules 2 and 8: a process's evidence about the others, and when its epoch is hopeless.
 
 use super::{Effects, Process, Rules};
 use crate::message::{BLANK, Body, MEMBERS_MAX, Member, members_of};
 
 impl Process {
-    /// Rule 2: all evidence is dropped.
+    /// Rule 2: drops all evidence.
     pub(super) fn drop_evidence(&mut self, nonces: &mut u16) {
         *nonces += 1;
         self.nonce = *nonces;
@@ -14,7 +14,7 @@ impl Process {
         self.learner = None;
     }
 
-    /// Rule 2: is it known that this member is gone? Of its own id a process needs no answer.
+    /// Rule 2: whether this member is known to be gone. A process needs no answer about its own id.
     #[must_use]
     pub fn is_superseded(&self, member: Member) -> bool {
         if member.id == self.me.id {
@@ -26,7 +26,7 @@ impl Process {
         })
     }
 
-    /// Rule 2: asks all others who they are.
+    /// Rule 2: asks all other processes for their identity.
     pub fn start_round(&mut self, rules: &Rules, nonces: &mut u16, effects: &mut Effects) {
         *nonces += 1;
         self.nonce = *nonces;

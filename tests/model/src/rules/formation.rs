@@ -37,7 +37,7 @@ impl Process {
         }
     }
 
-    /// Rule 3: an epoch begins, its log [V].
+    /// Rule 3: starts an epoch whose log holds only V.
     pub(super) fn form(
         &mut self,
         members: Members,

@@ -1,11 +1,11 @@
-//! Rule 5: a leader replaces a member by a later life of it.
+//! Rule 5: a leader replaces a member with its later incarnation.
 
 use super::{Process, Role, Rules};
 use crate::message::{BLANK, Configuration, Entry, Kind, MEMBERS_MAX, Member, Members};
 use crate::mistakes::Mistake;
 
 impl Process {
-    /// Rules 5 and 8: what a leader does about its members.
+    /// Rules 5 and 8: a leader's next membership action.
     pub fn manage(&mut self, rules: &Rules, nonces: &mut u16) -> bool {
         if self.role != Role::Leader {
             return false;
@@ -44,7 +44,7 @@ impl Process {
         self.choose_learner(&configuration.old)
     }
 
-    /// Rule 5: the next after the present one of whom there is proof.
+    /// Rule 5: picks the next member, after the current learner, that is proven to need replacing.
     fn choose_learner(&mut self, members: &Members) -> bool {
         let after = self.learner.map_or(0, |(learner, _)| usize::from(learner.id) + 1);
         let ids = (0..MEMBERS_MAX).map(|id| (id + after) % MEMBERS_MAX);

@@ -1,7 +1,6 @@
-//! What travels: values instead of bytes. A mark is right if all that it covers is as it was
-//! sealed.
+//! Datagrams as values instead of bytes. A mark is valid if nothing that it covers has changed.
 
-/// Where a process is reached. Nodes have the first addresses, clients those behind them.
+/// A process's address. Nodes come first, then clients.
 pub type Address = u8;
 
 /// How many members there are.
@@ -9,7 +8,7 @@ pub const NODES: Address = 3;
 /// How many addresses there are.
 pub const ALL: Address = 5;
 
-/// Whether a member is reached there.
+/// Whether this is a member's address.
 #[must_use]
 pub const fn is_node(address: Address) -> bool {
     address < NODES
@@ -19,8 +18,8 @@ pub const fn is_node(address: Address) -> bool {
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct Salt(pub u32);
 
-/// A line of a key file. Generation 0 is `plain`: the first key is a change of keys like all
-/// others.
+/// A line of a key file. Generation 0 is `plain`, so adding the first key is an ordinary key
+/// change.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct Key(pub u8);
 
@@ -29,7 +28,7 @@ impl Key {
     pub const PLAIN: Self = Self(0);
 }
 
-/// What the holder of a secret may do. Each can derive the ones below it.
+/// The permissions of a secret's holder. Each scope can derive the ones below it.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub enum Scope {
     /// Members only.
@@ -40,14 +39,14 @@ pub enum Scope {
     Client,
 }
 
-/// What a datagram of the protocol says.
+/// The contents of a protocol datagram.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Text {
     /// One member to another.
     Word,
     /// A client's command or query. Each has its number.
     Request(u32),
-    /// An operator's wish.
+    /// An operator's admin request.
     Wish,
     /// A node's answer to the request of this number.
     Answer(u32),
@@ -62,21 +61,21 @@ pub enum Body {
     Greeting,
     /// Answers the greeting of this count.
     Challenge {
-        /// Where its sender runs.
+        /// Its sender's address.
         sender: Address,
         /// The greeting's count.
         echo: u64,
     },
     /// Answers the challenge of this count.
     Proof {
-        /// Where its sender runs.
+        /// Its sender's address.
         sender: Address,
         /// The challenge's count.
         echo: u64,
     },
 }
 
-/// All of an envelope but its mark.
+/// An envelope without its mark.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Head {
     /// The key that sealed it.
@@ -87,24 +86,24 @@ pub struct Head {
     pub salt: Salt,
     /// Its sender's count.
     pub count: u64,
-    /// What is inside.
+    /// The contents.
     pub body: Body,
 }
 
-/// What a mark was made of.
+/// The inputs of a mark.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Mark {
-    /// What was sealed.
+    /// The head as it was sealed.
     pub head: Head,
-    /// The receiver. Greetings are for everybody.
+    /// The receiver; `None` for greetings.
     pub receiver: Option<Salt>,
 }
 
-/// What the network carries.
+/// A datagram on the network.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Datagram {
     /// Without an envelope.
     Plain(Text),
-    /// With one. The adversary can change the head, and cannot make a mark.
+    /// With an envelope. The adversary can change the head, but cannot forge a mark.
     Enveloped(Head, Mark),
 }

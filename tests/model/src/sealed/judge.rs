@@ -1,4 +1,5 @@
-//! What must hold, whatever the network does. It knows more than any process: when each has ended.
+//! The invariants, which hold whatever the network does. Unlike a process, the judge knows when
+//! each process ended.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
@@ -6,28 +7,28 @@ use std::fmt;
 use super::datagram::{Address, Body, Head, Key, Mark, Salt, Scope, Text, is_node};
 use super::process::TRUST;
 
-/// What a walk broke.
+/// A broken invariant.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Broken {
-    /// Two datagrams left with one key, salt and count.
+    /// Two datagrams were sent with the same key, salt and count.
     NonceTwice,
-    /// A datagram was taken twice.
+    /// A datagram was accepted twice.
     TakenTwice,
-    /// A process took itself for another one.
+    /// A process mistook itself for another.
     HeardItself,
-    /// A changed datagram was taken, or one that was sealed for another process.
+    /// A process accepted a modified datagram, or one sealed for another process.
     NotForIt,
-    /// A datagram was taken whose key is not in the receiver's file.
+    /// A process accepted a datagram whose key is not in its file.
     RemovedKey,
     /// A process heard one that had ended before it started.
     HeardEarlierLife,
     /// A process was heard too long after its end.
     HeardTheDead,
-    /// An older process took the place of a newer one.
+    /// An older process replaced a newer one.
     OldReplacedNew,
-    /// A key did what it does not allow.
+    /// A key was used beyond its scope.
     Scope,
-    /// No restart and no adversary, and one that runs did not hear another, or had no answer.
+    /// Without restarts or an adversary, a running process was not heard or not answered.
     Unheard {
         /// The speaker.
         from: Address,
@@ -53,17 +54,17 @@ impl fmt::Display for Broken {
     }
 }
 
-/// What happened so far, as far as it matters later.
+/// The history that later checks need.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Judge {
     sealed: HashSet<(Key, Scope, Salt, u64)>,
     taken: HashSet<(Key, Scope, Salt, u64)>,
-    /// When a process ended, and the first salt that is drawn later.
+    /// When each process ended, and the first salt drawn after that.
     ended: BTreeMap<Salt, (u64, Salt)>,
     addresses: BTreeMap<Salt, Address>,
     /// Which process each process met last at a member's address.
     met: BTreeMap<(Salt, Address), Salt>,
-    /// When a process was proved to another one.
+    /// When each process last proved itself to another.
     proved: BTreeMap<(Salt, Salt), u64>,
 }
 
@@ -81,7 +82,7 @@ impl Judge {
         is_new.then_some(()).ok_or(Broken::NonceTwice)
     }
 
-    /// A process with this salt and file took a datagram that an honest process has sealed.
+    /// Checks an honestly sealed datagram that a process with this salt and key file accepted.
     pub(super) fn take(
         &mut self,
         receiver: Salt,
@@ -114,7 +115,7 @@ impl Judge {
         Ok(())
     }
 
-    /// A node took this from somebody with a key of this scope.
+    /// Checks that a key of this scope may send this text to a node.
     pub(super) fn allow(scope: Scope, text: Text) -> Result<(), Broken> {
         let is_allowed = match text {
             Text::Word | Text::Answer(_) => scope == Scope::Member,

@@ -3,33 +3,33 @@
 /// A rule of the envelope broken on purpose.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum SealMistake {
-    /// Old challenges are never made void, and no client is forgotten.
+    /// Old challenges never expire, and clients are never forgotten.
     NoSweep,
-    /// Clients are forgotten, but old challenges stay good.
+    /// Clients are forgotten, but old challenges stay valid.
     SweepWithoutFloor,
-    /// What was heard before is heard again.
+    /// Replayed datagrams are accepted.
     NoWindow,
     /// A process answers greetings with its own salt.
     OwnSalt,
-    /// Meeting the same process again begins a new window.
+    /// A repeated handshake with the same process resets the window.
     RenewResets,
     /// Any fresh proof replaces a member's process.
     AnyProofReplaces,
-    /// A process is believed to run for ever.
+    /// A process is trusted forever.
     NoEnd,
     /// The mark does not cover the receiver's salt.
     ReceiverUnbound,
-    /// A process that starts again from an image has the salt of the image.
+    /// A process that resumes from an image keeps the image's salt.
     SaltInImage,
     /// A client's key can speak for a member.
     ScopeUnchecked,
-    /// A client's key is enough for an operator's wish.
+    /// A client's key suffices for an admin request.
     ClientsWish,
-    /// New keys set the counts back.
+    /// New keys reset the counts.
     CountsBeginAnew,
-    /// A key that has left the file still opens.
+    /// A key that was removed from the file still opens datagrams.
     RemovedKeyOpens,
-    /// Plain datagrams are taken without `plain` in the file.
+    /// Plain datagrams are accepted without `plain` in the file.
     PlainAlwaysOpens,
     /// A plain datagram makes a node forget the client that it met at that address.
     PlainForgets,
@@ -42,7 +42,7 @@ pub enum SealMistake {
 }
 
 impl SealMistake {
-    /// Each with its name on the command line.
+    /// Each mistake with its command-line name.
     pub const ALL: [(Self, &'static str); 18] = [
         (Self::NoSweep, "no-sweep"),
         (Self::SweepWithoutFloor, "sweep-without-floor"),

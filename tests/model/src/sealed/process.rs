@@ -1,13 +1,13 @@
-//! The envelope of one process, by the rules of the design and not by core's code.
+//! One process's envelope, written from the design's rules and independently of the core.
 
 use std::collections::BTreeMap;
 
 use super::datagram::{Address, Body, Datagram, Head, Key, Mark, Salt, Scope, Text, is_node};
 use super::mistakes::SealMistake;
 
-/// For this many beats after a proof its sender is believed to run.
+/// How many beats a proof shows that its sender is running.
 pub const TRUST: u64 = 100;
-/// After this many beats without a proof a process greets, and holds back what it would say.
+/// After this many beats without a proof, a process greets and withholds its datagrams.
 const HOLD: u64 = 90;
 /// After this many beats without a proof a process greets.
 const RENEW: u64 = 50;
@@ -16,21 +16,21 @@ const SILENCE: u64 = 2;
 /// With `plain` first, a node seals only for processes that it heard sealed within this many beats.
 const SEALED_LATELY: u64 = 4;
 
-/// One start of a program, as far as its datagrams are sealed.
+/// The sealing state of one start of a program.
 #[derive(Clone, Debug)]
 pub struct Process {
     address: Address,
-    /// Its own.
+    /// Its salt.
     pub salt: Salt,
     scope: Scope,
-    /// The first seals, all open.
+    /// The first key seals; any of them opens.
     keys: Vec<Key>,
     removed: Vec<Key>,
     now: u64,
     swept: u64,
-    /// For what is sealed under members' keys.
+    /// The counter for datagrams sealed under member keys.
     members: Counter,
-    /// For all else.
+    /// The counter for all other datagrams.
     others: Counter,
     /// The other members, or a client's servers.
     peers: BTreeMap<Address, Peer>,
@@ -52,15 +52,15 @@ struct Peer {
     met: Option<Met>,
     /// Where it was heard last.
     address: Option<Address>,
-    /// How many were known before it.
+    /// How many peers were known before it.
     place: usize,
 }
 
-/// A process that proved that it runs.
+/// A process that has proved that it is running.
 #[derive(Clone, Copy, Debug)]
 struct Met {
     salt: Salt,
-    /// Our count when it took its place.
+    /// Our count when it filled this slot.
     filled: u64,
     newest: u64,
     /// Bit n: the count `newest - n` was heard, or is older than the meeting.
@@ -73,47 +73,46 @@ struct Met {
 #[derive(Clone, Copy, Debug)]
 struct Guest {
     met: Met,
-    /// Where its answers go, and which arrival that was; none once another program speaks from
-    /// there.
+    /// Its reply address and arrival number; `None` once another program sends from there.
     address: Option<(Address, u64)>,
     key: Key,
     scope: Scope,
 }
 
-/// What came of a datagram.
+/// The result of opening a datagram.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Opened {
-    /// It says this.
+    /// Its contents.
     Text(Text),
-    /// This goes back, and changes nothing here.
+    /// A challenge to send back. The receiver's state is unchanged.
     Challenge(Datagram),
-    /// Its sender is met. A challenge has an answer.
+    /// The handshake is complete. A challenge also gets a reply.
     Met(Option<Datagram>),
 }
 
-/// Why nothing came of a datagram.
+/// Why a datagram was refused.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Refused {
-    /// Plain, and the file does not say so.
+    /// It is plain, and the file does not allow that.
     Plain,
     /// Its key is not in the file.
     OtherKey,
-    /// Not for processes like this one, or its own.
+    /// It is not meant for this kind of process, or is the process's own.
     Misplaced,
-    /// Its sender was not met.
+    /// There was no handshake with its sender.
     Unknown,
     /// Its sender may have ended, or it answers something old.
     Late,
-    /// Heard before, or may have been.
+    /// It is, or may be, a replay.
     Repeated,
     /// Its mark is wrong.
     Forged,
-    /// Its key does not allow what it says.
+    /// Its key does not permit its contents.
     NotAllowed,
 }
 
 impl Process {
-    /// A start, with the keys of its file. It knows nothing of earlier ones.
+    /// Starts a process with the keys in its file, and no memory of earlier starts.
     #[must_use]
     pub fn new(
         address: Address,
@@ -166,7 +165,7 @@ impl Process {
         }
     }
 
-    /// Rule 4: what goes beside a datagram to this member or server.
+    /// Rule 4: the greeting that accompanies a datagram to this member or server, if one is due.
     pub fn greet(&mut self, to: Address) -> Option<Datagram> {
         let key = *self.keys.first().filter(|key| **key != Key::PLAIN)?;
         let now = self.now;
@@ -180,7 +179,7 @@ impl Process {
         Some(self.enclose(key, self.scope, Body::Greeting, None))
     }
 
-    /// Says something to a member or server, if it was met (rule 5).
+    /// Seals a text for a member or server, if the handshake is complete (rule 5).
     pub fn say(&mut self, to: Address, text: Text) -> Option<Datagram> {
         self.say_to(self.peers.get(&to).and_then(|peer| peer.met), text)
     }
@@ -201,8 +200,8 @@ impl Process {
         })
     }
 
-    /// Answers a client, or a member that has passed a request on. Of several at one address the one
-    /// met last is answered (rule 6).
+    /// Answers a client, or a member that forwarded a request. Of several at one address, the one
+    /// with the latest handshake is answered (rule 6).
     pub fn answer(&mut self, to: Address, text: Text) -> Option<Datagram> {
         let guests = self.guests.values().filter_map(|guest| Some((guest, guest.address?)));
         let guest = guests
@@ -220,7 +219,7 @@ impl Process {
         }
     }
 
-    /// Under the key that it used (section 7).
+    /// Answers a client under the key that it used (section 7).
     fn answer_guest(&mut self, guest: Guest, text: Text) -> Option<Datagram> {
         if self.now - guest.met.proved > TRUST {
             return None;
@@ -229,7 +228,7 @@ impl Process {
             true => *self.keys.first()?,
             false => guest.key,
         };
-        // The count rises first, even if the key is gone.
+        // The count increases even if the key is gone.
         let sealed = self.seal(key, guest.scope, guest.met.salt, text);
         self.keys.contains(&key).then_some(sealed)
     }
@@ -237,7 +236,7 @@ impl Process {
     /// Section 6.
     ///
     /// # Errors
-    /// Why it is dropped; then nothing has changed.
+    /// Why the datagram is dropped; nothing has changed.
     pub fn open(&mut self, from: Address, datagram: Datagram) -> Result<Opened, Refused> {
         let (head, mark) = match datagram {
             Datagram::Enveloped(head, mark) => (head, mark),
@@ -275,7 +274,7 @@ impl Process {
         if self.makes(SealMistake::PlainForgets) {
             self.guests.retain(|_, guest| !guest.is_at(from));
         }
-        // Another program speaks from there now, or the same one without a key.
+        // Another program sends from there now, or the same one without a key.
         let here = self.guests.values_mut().filter(|guest| guest.is_at(from));
         here.for_each(|guest| guest.address = None);
         if is_node(self.address) {
@@ -301,7 +300,7 @@ impl Process {
         Ok(Opened::Challenge(self.enclose(key, head.scope, body, Some(head.salt))))
     }
 
-    /// Rules 1 to 3: its sender answers something fresh, so it runs.
+    /// Rules 1 to 3: the sender answered something fresh, so it is running.
     fn meet(
         &mut self,
         from: Address,
@@ -326,7 +325,7 @@ impl Process {
             self.hear_guest(from, head, met);
             return Ok(());
         }
-        // A client's servers have no ids that it could trust: it knows them by their addresses.
+        // A client has no trusted ids for its servers, so it identifies them by address.
         let is_client = !is_node(self.address);
         let place = if is_client { from } else { sender };
         if is_client && !self.peers.contains_key(&place) {
@@ -339,7 +338,7 @@ impl Process {
         {
             return Err(Refused::Late);
         }
-        // One server may answer at two addresses. It has one place, and one window.
+        // One server may answer at two addresses. It has one slot and one window.
         let known = self.place_of(head.salt);
         let met = match known.and_then(|known| self.peers.get(&known)?.met) {
             Some(met) => self.meet_again(met, head, false)?,
@@ -426,7 +425,7 @@ impl Process {
         self.peers.entry(place).or_insert(new)
     }
 
-    /// Where the process with this salt is among the members or servers.
+    /// The slot of the member or server with this salt.
     fn place_of(&self, salt: Salt) -> Option<Address> {
         let is_it = |peer: &Peer| peer.met.is_some_and(|met| met.salt == salt);
         self.peers.iter().find(|(_, peer)| is_it(peer)).map(|(place, _)| *place)
@@ -450,7 +449,7 @@ impl Process {
         self.enclose(key, scope, Body::Sealed(text), Some(receiver))
     }
 
-    /// Section 4: the count rises first, and is never set back.
+    /// Section 4: the count increases first, and is never reset.
     fn enclose(&mut self, key: Key, scope: Scope, body: Body, receiver: Option<Salt>) -> Datagram {
         let counter = self.counter(scope);
         counter.count += 1;
@@ -483,7 +482,7 @@ impl Met {
         Self { salt, filled, newest: count, seen: u64::MAX, proved: now, heard: now }
     }
 
-    /// Rule 3. From clients only what is newer counts.
+    /// Rule 3. Only strictly newer counts are accepted from clients.
     const fn is_new(&self, count: u64, is_strict: bool) -> bool {
         if count > self.newest {
             return true;

@@ -1,4 +1,4 @@
-//! Random walks: anything may happen, then a calm in which all must be heard, and so on.
+//! Random walks that alternate between arbitrary faults and calms in which all must be heard.
 
 use super::datagram::{ALL, Address, NODES, is_node};
 use super::judge::Broken;
@@ -6,32 +6,32 @@ use super::mistakes::SealMistake;
 use super::world::{Step, World};
 use crate::walk::Chance;
 
-/// Within this many beats after the adversary stops all that run hear each other.
+/// All running processes hear each other within this many beats after the adversary stops.
 const CALM: u64 = 4;
-/// The same while a node has `plain` first and a key behind it: it greets nobody, and may still
-/// seal for a process that has ended, or that does not know it yet.
+/// Like `CALM`, while a node has `plain` first and a key after it. It sends no greetings, and may
+/// still seal for a process that has ended or does not know it yet.
 const CALM_PLAIN: u64 = 5;
 
 /// How keys are changed.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Order {
-    /// Each step is done everywhere before the next one, or taken back.
+    /// Each step is completed everywhere, or undone, before the next.
     #[default]
     Kept,
     /// Any file may be at any stage of a change.
     Broken,
 }
 
-/// How a walk went.
+/// The result of a walk.
 #[derive(Debug)]
 pub struct SealWalk {
     /// The stage of all files at the beginning.
     pub stage: u8,
-    /// What it broke, if anything.
+    /// The invariant that it broke, if any.
     pub broken: Option<Broken>,
     /// Its steps.
     pub trace: Vec<Step>,
-    /// Where it ended.
+    /// The final state.
     pub world: World,
     /// How many times all were heard.
     pub calms: u32,
@@ -41,7 +41,7 @@ pub struct SealWalk {
     /// one ends the walk.
     pub unheard: Vec<((Address, u8), (Address, u8))>,
     order: Order,
-    /// Where all files go now.
+    /// The stage that all files are moving to.
     target: u8,
 }
 
@@ -68,7 +68,7 @@ pub fn seal_walk(seed: u64, mistake: Option<SealMistake>, order: Order) -> SealW
 impl SealWalk {
     fn take(&mut self, step: Step) -> Result<(), Broken> {
         self.trace.push(step);
-        // The trace makes them again.
+        // Replaying the trace recreates them.
         self.world.calls.clear();
         self.world.step(step)
     }
@@ -120,7 +120,7 @@ impl SealWalk {
         }
     }
 
-    /// One file takes its part of the step that all are at, or the next step begins.
+    /// Moves one file to the target stage, or starts the next step.
     fn change_key(&mut self, chance: &mut Chance, address: Address) -> Result<(), Broken> {
         if self.order == Order::Broken {
             let stage = self.target / 4 * 4 + small(chance, 5);
@@ -155,8 +155,8 @@ impl SealWalk {
         Ok(())
     }
 
-    /// The adversary stops. All that run and want to speak are heard soon, though others may be
-    /// silent.
+    /// Stops the adversary. Every running process that speaks must soon be heard, even if others
+    /// are silent.
     fn calm(&mut self, chance: &mut Chance) -> Result<(), Broken> {
         self.take(Step::Pass([0, 0, 1, 7, 95, 500][chance.below(6)]))?;
         for address in 0..ALL {

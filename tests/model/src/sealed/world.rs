@@ -1,4 +1,4 @@
-//! All processes, their files of keys, and a network that keeps everything.
+//! All processes, their key files, and a network that keeps every datagram.
 
 use super::datagram::{
     ALL, Address, Body, Datagram, Head, Key, Mark, NODES, Salt, Scope, Text, is_node,
@@ -7,30 +7,30 @@ use super::judge::{Broken, Judge};
 use super::mistakes::SealMistake;
 use super::process::{Opened, Process, Refused};
 
-/// What may happen.
+/// A step of the model.
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
     /// Time passes, in beats.
     Pass(u64),
-    /// A program ends, if it runs, and starts again. From a disk, from an image, with a lost disk:
-    /// an envelope stores nothing, so these are the same.
+    /// A program starts, ending first if it runs. An envelope stores nothing, so restarts from a
+    /// disk, from an image or with a lost disk are all the same.
     Start(Address),
     /// A program ends.
     End(Address),
-    /// One says something to another.
+    /// One process sends to another.
     Speak {
         /// The speaker.
         from: Address,
         /// The receiver.
         to: Address,
     },
-    /// The network delivers something, the first time or once more, where it likes.
+    /// The network delivers a datagram, possibly again, to any address.
     Deliver {
         /// Its number.
         number: usize,
-        /// Where it says that this comes from.
+        /// The claimed source.
         from: Address,
-        /// Where it goes.
+        /// The destination.
         to: Address,
         /// Whether it changes the count.
         changed: bool,
@@ -42,17 +42,16 @@ pub enum Step {
         /// The member.
         member: Address,
     },
-    /// A file of keys is changed to that of this stage.
+    /// A key file changes to this stage.
     File {
         /// Where its program runs.
         address: Address,
-        /// Stages count on over all changes of keys.
+        /// Stages are numbered consecutively across all key changes.
         stage: u8,
     },
 }
 
-/// What was called on one process and what came of it, so that another envelope can be held against
-/// it.
+/// A call on one process and its result, for comparison with another envelope.
 #[derive(Clone, Copy, Debug)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Call {
@@ -64,27 +63,27 @@ pub enum Call {
     Open { address: Address, from: Address, datagram: Datagram, opened: Result<Opened, Refused> },
 }
 
-/// Something on its way.
+/// A sent datagram.
 #[derive(Clone, Copy, Debug)]
 pub struct Sent {
-    /// Where it comes from.
+    /// Its source.
     pub from: Address,
-    /// Where it should go.
+    /// Its intended destination.
     pub to: Address,
-    /// What it is.
+    /// The datagram.
     pub datagram: Datagram,
 }
 
-/// Everything.
+/// The state of the model.
 #[derive(Clone, Debug)]
 pub struct World {
     /// In beats.
     pub now: u64,
-    /// The stage of each file of keys.
+    /// The stage of each key file.
     pub stages: [u8; ALL as usize],
-    /// All that was ever sent.
+    /// Every datagram sent.
     pub network: Vec<Sent>,
-    /// What was called, in order.
+    /// All calls, in order.
     pub calls: Vec<Call>,
     /// Pairs of speaker and receiver, answers included, since this was emptied.
     pub heard: Vec<(Address, Address)>,
@@ -96,7 +95,7 @@ pub struct World {
 }
 
 impl World {
-    /// All run, with the files of this stage.
+    /// Starts all processes with the key files of this stage.
     #[must_use]
     pub fn new(stage: u8, mistake: Option<SealMistake>) -> Self {
         let mut world = Self {
@@ -124,7 +123,7 @@ impl World {
     /// Takes a step.
     ///
     /// # Errors
-    /// What it broke.
+    /// The invariant that the step broke.
     pub fn step(&mut self, step: Step) -> Result<(), Broken> {
         match step {
             Step::Pass(beats) => {
@@ -174,7 +173,7 @@ impl World {
         if old == keys || !self.runs(address) {
             return;
         }
-        // A program without a file of keys cannot read it again.
+        // A program that runs without a key file cannot reload one.
         if [&old, &keys].iter().any(|keys| **keys == [Key::PLAIN]) {
             self.end(address);
             self.start(address);
@@ -200,7 +199,7 @@ impl World {
     fn speak(&mut self, from: Address, to: Address) -> Result<(), Broken> {
         self.requests += 1;
         let text = match scope(from) {
-            // Members pass requests on.
+            // Members forward requests.
             Scope::Member if self.requests.is_multiple_of(4) => Text::Request(self.requests),
             Scope::Member => Text::Word,
             Scope::Operator if self.requests.is_multiple_of(3) => Text::Wish,
@@ -276,8 +275,8 @@ impl World {
         self.send(from, to, sent)
     }
 
-    /// It greets, repeats the challenge, and then says what only others may say. All of it is under
-    /// a client's key, and none of it is judged but for what that key allows.
+    /// Greets, echoes the challenge, and then sends texts that are reserved for others, all under a
+    /// client's key. Only the key's scope is checked.
     fn pretend(&mut self, to: Address, member: Address) -> Result<(), Broken> {
         let key = file(NODES, self.stages[usize::from(NODES)])[0];
         let salt = self.processes[usize::from(member)].as_ref().map(|process| process.salt);
@@ -319,8 +318,8 @@ pub const fn scope(address: Address) -> Scope {
     }
 }
 
-/// The table of section 7. `plain` is the first key, so that its replacement is a change like all
-/// others, and the fourth step of a change is where the next one begins.
+/// The table of section 7. `plain` is the first key, so replacing it is an ordinary change. The
+/// fourth step of a change is the start of the next.
 #[must_use]
 pub fn file(address: Address, stage: u8) -> Vec<Key> {
     let (old, new) = (Key(stage / 4), Key(stage / 4 + 1));

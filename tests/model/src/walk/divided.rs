@@ -1,4 +1,4 @@
-//! A wild phase of episodes: some processes hear each other, and the rest is silent.
+//! A wild phase of episodes, in each of which only one group of processes communicates.
 
 use super::{Chance, RESTARTS_MAX, TERM_MAX, Walk};
 use crate::invariants::Violation;
@@ -6,7 +6,7 @@ use crate::message::Body;
 use crate::rules::Role;
 use crate::world::Step;
 
-/// How many may restart, and whether more at once than is tolerated.
+/// The restarts left, and whether they may exceed the tolerated number at once.
 struct Restarts {
     left: usize,
     may_exceed: bool,
@@ -15,7 +15,7 @@ struct Restarts {
 const EPISODES_MAX: usize = 14;
 
 impl Walk {
-    /// Forms, and then lets groups of the processes go on without the others.
+    /// Forms an epoch, and then runs groups of processes in isolation.
     pub(super) fn divided(&mut self, chance: &mut Chance) -> Result<(), Violation> {
         let mut restarts =
             Restarts { left: 1 + chance.below(RESTARTS_MAX), may_exceed: chance.below(4) == 0 };
@@ -58,7 +58,8 @@ impl Walk {
         Ok(())
     }
 
-    /// A leader does not hear of the next one, which forgets, and takes that one in again.
+    /// A leader misses the election of its successor, which then loses its data and is added again
+    /// by the old leader.
     fn overtake(&mut self, restarts: &mut Restarts, chance: &mut Chance) -> Result<(), Violation> {
         let members = self.rules.members;
         let leader = self.world.processes.iter().find(|it| it.role == Role::Leader);
@@ -80,7 +81,7 @@ impl Walk {
         }
     }
 
-    /// Asks itself whether its epoch is dead; old answers may come in too.
+    /// Makes a process check whether its epoch is dead, possibly with stale answers.
     fn suspect(&mut self, id: u8, group: u8, chance: &mut Chance) -> Result<(), Violation> {
         let has_late = chance.below(2) == 0;
         for _ in 0..2 {
@@ -125,7 +126,7 @@ impl Walk {
         self.serve(0, same.unwrap_or(self.all()) | 1, chance)
     }
 
-    /// One stands for election, and serves if it wins.
+    /// A process campaigns, and serves if it wins.
     fn take_over(&mut self, id: u8, group: u8, chance: &mut Chance) -> Result<(), Violation> {
         if self.world.processes[usize::from(id)].term >= TERM_MAX {
             return Ok(());
@@ -145,7 +146,7 @@ impl Walk {
         Ok(())
     }
 
-    /// A leader goes some way of a replacement.
+    /// A leader performs part of a replacement.
     fn look_after(&mut self, id: u8, group: u8, chance: &mut Chance) -> Result<(), Violation> {
         self.ask(id, group)?;
         for _ in 0..1 + chance.below(7) {
@@ -165,7 +166,7 @@ impl Walk {
         Ok(())
     }
 
-    /// Takes a step; all that follows arrives between these.
+    /// Takes a step and delivers the resulting messages within the group.
     fn act(&mut self, step: Step, group: u8) -> Result<(), Violation> {
         let mut next = self.world.network.len();
         self.take(step)?;
@@ -193,7 +194,7 @@ impl Walk {
         }
     }
 
-    /// One of the group, a leader if it has one, mostly.
+    /// Picks a member of the group, usually its leader.
     fn head(&self, group: u8, chance: &mut Chance) -> u8 {
         let ids: Vec<u8> = (0..self.rules.members).filter(|id| group & (1 << id) != 0).collect();
         let leads = |id: &&u8| self.world.processes[usize::from(**id)].role == Role::Leader;

@@ -4,12 +4,12 @@ use super::{Chance, TERM_MAX, Walk};
 use crate::invariants::Violation;
 use crate::world::Step;
 
-/// A walk takes up to as many steps.
+/// The maximum number of steps in a walk.
 const STEPS: usize = 320;
 const RESTARTS_MAX: usize = 6;
 
 impl Walk {
-    /// Anything may happen to those that are there. However it goes, one epoch at most serves.
+    /// Takes arbitrary steps on the processes that are present. At most one epoch may serve.
     pub(super) fn first_start(&mut self, chance: &mut Chance) -> Result<(), Violation> {
         let members = usize::from(self.rules.members);
         let late = chance.below(members.div_ceil(2));
@@ -52,7 +52,7 @@ impl Walk {
         Ok(())
     }
 
-    /// A process asks or says something, and much of what comes of it arrives.
+    /// A process sends messages, and most of the resulting traffic arrives.
     fn start_together(
         &mut self,
         id: u8,

@@ -1,5 +1,5 @@
-//! Core's envelope goes the walks of the model beside it. What both send must be the same, byte for
-//! byte, and so must be what they take and refuse.
+//! Runs the core's envelope alongside the model's walks. Both must send the same bytes, and accept
+//! and refuse the same datagrams.
 
 mod wire;
 
@@ -33,7 +33,7 @@ fn core_sends_takes_and_refuses_what_the_model_does() {
     assert!(taken > 5000, "the walks reached nothing: {taken}");
 }
 
-/// What comes of a call.
+/// The result of a call.
 #[derive(Debug, Eq, PartialEq)]
 enum Outcome {
     Nothing,
@@ -53,7 +53,7 @@ impl<'a> Twin<'a> {
         Self { wire, processes: BTreeMap::new() }
     }
 
-    /// Does the same. What has come of it, and what came of it in the model.
+    /// Repeats a call on the real envelope. Returns its outcome and the model's.
     fn follow(&mut self, call: &Call) -> (Outcome, Outcome) {
         let wire = self.wire;
         let sent = |bytes: Option<Vec<u8>>| bytes.map_or(Outcome::Nothing, Outcome::Sent);
@@ -79,7 +79,7 @@ impl<'a> Twin<'a> {
             }
             Call::Seal { address, to, text, sent: model } => {
                 let to = match text {
-                    // A member that passes a request on is answered like a client.
+                    // A member that forwards a request is answered like a client.
                     Text::Answer(_) => Destination::Client(to),
                     Text::Word | Text::Request(_) | Text::Wish => destination(address, to),
                 };
@@ -134,5 +134,5 @@ fn destination(from: u8, to: u8) -> Destination<u8> {
     }
 }
 
-/// What is not optimized needs most of its time for ciphers.
+/// Unoptimized builds spend most of their time in ciphers.
 const WALKS: u64 = if cfg!(debug_assertions) { 80 } else { 3000 };

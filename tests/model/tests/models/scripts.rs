@@ -1,4 +1,4 @@
-//! Runs step by step: what walks seldom reach, and what each mistake does there.
+//! Scripted runs: states that walks seldom reach, and the effect of each mistake there.
 
 mod crash;
 mod dead;

@@ -19,7 +19,7 @@ pub struct Holder {
     pub clock: Clock,
     /// The clock's reading at the client's last tick.
     told: u64,
-    /// Until when its process does nothing, and until when the whole machine sleeps.
+    /// The end of its process's pause, and of the whole machine's sleep.
     pub stopped_until: u64,
     pub asleep_until: u64,
     /// Whether it is switched on.
@@ -34,7 +34,7 @@ pub struct Holder {
     held: Option<Held>,
     /// The clock's reading at which it queues again.
     begins_at: Option<u64>,
-    /// How wrong its date is, in seconds.
+    /// The error of its date, in seconds.
     date: u64,
     /// The number of its timer.
     pub timer: u64,
@@ -44,9 +44,9 @@ pub struct Holder {
 /// How its command behaves.
 #[derive(Clone, Copy, Debug)]
 pub struct Habits {
-    /// How long it runs by itself, in microseconds.
+    /// How long it runs if left alone, in microseconds.
     pub job: u64,
-    /// How long it takes to end once it is asked to; for ever if it ignores that.
+    /// How long it takes to stop when asked; forever if it ignores the request.
     pub grace: u64,
     /// How long `hold` takes to start it.
     pub start: u64,
@@ -54,18 +54,18 @@ pub struct Habits {
     pub idle: u64,
 }
 
-/// A question under way: when it was asked and when it is given up, by the machine's clock.
+/// A pending request: when it was sent and when it times out, by the machine's clock.
 #[derive(Clone, Copy, Debug)]
 struct Asked {
     sent: Duration,
     until: Duration,
 }
 
-/// What the lock protects.
+/// The state of the command that the lock protects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Command {
     No,
-    /// The guard is armed, and the command starts then.
+    /// The guard is armed, and the command starts at `at`.
     Coming {
         token: u64,
         at: u64,
@@ -77,11 +77,11 @@ enum Command {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Runs {
-    /// What the clock shows when the kernel kills it.
+    /// The clock's reading at which the kernel kills it.
     guard: u64,
     /// The true time at which it ends by itself.
     ends_at: u64,
-    /// It was asked to end, and there is no way back.
+    /// It was asked to stop, which cannot be undone.
     is_ending: bool,
 }
 
@@ -97,7 +97,7 @@ pub enum Deed {
 }
 
 impl Holder {
-    /// A machine that stands in line at once.
+    /// Creates a machine that queues for the lock at once.
     #[must_use]
     pub fn new(address: u32, servers: usize, clock: Clock, date: u64, chance: &mut Chance) -> Self {
         let (client, contender) = begin(servers, chance);
@@ -121,8 +121,8 @@ impl Holder {
         }
     }
 
-    /// Whether its command runs now. The kernel's timer works while processes are stopped, and comes first when
-    /// the machine wakes up.
+    /// Whether its command is running. The kernel's timer fires even while processes are stopped,
+    /// and fires first when the machine wakes up.
     #[must_use]
     pub fn runs(&self, now: u64) -> bool {
         match self.command {
@@ -136,7 +136,7 @@ impl Holder {
         }
     }
 
-    /// Whether it was told that it may count on the lock now.
+    /// Whether its grant says that it may count on the lock now.
     #[must_use]
     pub fn counts_on_it(&self, now: u64) -> bool {
         let until = self.held.map_or(0, |held| micros(held.until));
@@ -157,7 +157,7 @@ impl Holder {
         }
     }
 
-    /// Whether its command goes on, and the lock is renewed as often as it should be.
+    /// Whether its command keeps running, and the lock is renewed on schedule.
     #[must_use]
     pub fn is_settled(&self, now: u64) -> bool {
         let since = self.held.map_or(0, |held| micros(held.since));
@@ -165,7 +165,7 @@ impl Holder {
             && self.clock.shows(now) < since + RENEWAL
     }
 
-    /// How many are before it, if it waits.
+    /// The number of waiters ahead of it, if it is waiting.
     #[must_use]
     pub fn ahead(&self, now: u64) -> Option<usize> {
         match self.contender.stand(Duration::from_micros(self.clock.shows(now))) {
@@ -180,7 +180,7 @@ impl Holder {
         self.contender.before()
     }
 
-    /// That place may be gone.
+    /// Signals that the preceding place may be gone.
     pub const fn look(&mut self) {
         self.contender.look();
     }
@@ -192,14 +192,14 @@ impl Holder {
         format!("{stand:?}, {:?}", self.command)
     }
 
-    /// The command ends by itself now.
+    /// Makes the command exit now.
     pub fn end_command(&mut self, now: u64) {
         if let Command::Runs(runs) = &mut self.command {
             runs.ends_at = now;
         }
     }
 
-    /// The command does not end by itself any more, unless it was asked to.
+    /// Makes the command run indefinitely, unless it was already asked to stop.
     pub const fn go_on(&mut self) {
         if let Command::Runs(runs) = &mut self.command
             && !runs.is_ending
@@ -208,13 +208,13 @@ impl Holder {
         }
     }
 
-    /// The power goes.
+    /// Cuts the power.
     pub fn die(&mut self) {
         (self.is_up, self.command, self.held) = (false, Command::No, None);
         self.inbox.clear();
     }
 
-    /// Another process stands in line, in the place of one that is gone.
+    /// Starts a new process that queues for the lock, replacing the previous one.
     pub fn begin(&mut self, now: u64, address: u32, servers: usize, chance: &mut Chance) {
         (self.client, self.contender) = begin(servers, chance);
         (self.told, self.address, self.is_up) = (self.clock.shows(now), address, true);
@@ -271,7 +271,7 @@ impl Holder {
             Command::No | Command::Over => None,
             Command::Coming { at, .. } => Some(at),
             Command::Runs(Runs { guard, ends_at, is_ending }) => {
-                // It looks when it has to ask its command to end.
+                // Wake up when it is time to ask the command to stop.
                 let term = self.held.map(|held| self.clock.when(micros(held.at(60))));
                 let next = ends_at.min(self.clock.when(guard));
                 Some(term.filter(|_| !is_ending).map_or(next, |term| term.min(next)))
@@ -334,7 +334,7 @@ impl Holder {
         }
     }
 
-    /// What `hold` does when its command or its guard has ended, or is to start.
+    /// Handles the start of the command, and the end of the command or its guard.
     fn see_command(&mut self, now: u64, shown: u64, deeds: &mut Vec<Deed>) {
         if let Command::Coming { token, at, guard } = self.command
             && at <= now
@@ -354,7 +354,7 @@ impl Holder {
         }
     }
 
-    /// The table of `coracle hold`: what it does with what it knows of the lock.
+    /// Acts on the lock's status, following the table of `coracle hold`.
     fn see_lock(&mut self, now: u64, shown: u64, deeds: &mut Vec<Deed>) {
         let stand = self.contender.stand(Duration::from_micros(shown));
         let before = self.held;
@@ -368,7 +368,7 @@ impl Holder {
                     Command::Coming { token: held.token, at, guard: micros(held.at(90)) };
                 deeds.push(Deed::Holds(held.token));
             }
-            // It came too late to begin.
+            // The grant came too late to start the command.
             (Command::No, Stand::Held(_) | Stand::Lost(_)) => {
                 (self.command, self.held) = (Command::Over, None);
                 self.contender.leave();
@@ -406,7 +406,7 @@ fn begin(servers: usize, chance: &mut Chance) -> (Box<HoldClient>, Contender) {
     (Box::new(client), contender)
 }
 
-/// A renewal is not older than that while all is well: a fifth of the lock's span, and a little.
+/// The maximum age of a renewal without faults: a little over a fifth of the lock's TTL.
 const RENEWAL: u64 = 2_100_000;
 /// An hour.
 const FOREVER: u64 = 3_600_000_000;

@@ -12,8 +12,8 @@ use crate::clock::SECOND;
 /// The results of some runs.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// How many milliseconds it took until another command ran, after each failure; none where the first one
-    /// went on.
+    /// The milliseconds until another command ran, after each failure; `None` if the first kept
+    /// running.
     pub times: BTreeMap<Scene, Vec<Option<u64>>>,
     pub counts: Counts,
 }
@@ -63,7 +63,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// Storms, each followed by calm in which one thing fails.
+/// Runs storms, each followed by a calm with a single failure.
 ///
 /// # Errors
 /// The promise that was broken.

@@ -54,7 +54,7 @@ impl Scene {
         }
     }
 
-    /// In how many milliseconds another command must run, at the latest; none if the one that runs goes on.
+    /// The failover deadline in milliseconds; `None` if the running command must continue.
     #[must_use]
     pub const fn longest(self) -> Option<u64> {
         match self {

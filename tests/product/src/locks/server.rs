@@ -26,13 +26,13 @@ impl Platform for Virtual {
     type Address = u32;
 }
 
-/// With room for members that replace others.
+/// Includes capacity for members that replace others.
 pub type Member = Node<Virtual, 12, 64, 16>;
 
 /// Where a datagram goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Party {
-    /// The node at this place.
+    /// The node with this index.
     Server(usize),
     /// The client with this address.
     Client(u32),
@@ -52,13 +52,13 @@ pub struct Server {
     /// The clock's reading at the node's last tick.
     told: u64,
     pub inbox: Vec<(u32, Box<[u8]>)>,
-    /// Until when its process or the machine does nothing.
+    /// The end of its process's pause or its machine's sleep.
     pub stopped_until: u64,
-    /// The node was told of the time, and the process was stopped before it looked at what had arrived.
+    /// Whether the process was stopped between ticking the node and reading its inbox.
     is_told: bool,
     /// How often it was started.
     pub life: u32,
-    /// The number of the last record of which a sync is under way.
+    /// The last record covered by the pending sync.
     pub syncing: u64,
     /// The number of its timer.
     pub timer: u64,
@@ -94,7 +94,7 @@ impl Server {
         }
     }
 
-    /// Starts the node from what is stored.
+    /// Starts the node from its disk.
     pub fn start(&mut self, now: u64) {
         self.life += 1;
         self.inbox.clear();
@@ -142,7 +142,7 @@ impl Server {
         node
     }
 
-    /// The power goes. Without a disk all is lost.
+    /// Cuts the power. Without a disk, all state is lost.
     pub fn stop(&mut self) {
         self.node = None;
         self.inbox.clear();
@@ -165,7 +165,7 @@ impl Server {
         !self.disk.0.borrow().habits.is_memory
     }
 
-    /// Its process is stopped until then, and perhaps between two steps of its loop.
+    /// Stops its process until `until`; if `is_amid`, between two steps of its loop.
     pub fn pause(&mut self, now: u64, until: u64, is_amid: bool) {
         if is_amid && !self.is_told && self.stopped_until <= now {
             self.tell_time(now);
@@ -193,7 +193,7 @@ impl Server {
         }
         let Some(node) = &mut self.node else { return Ok(None) };
         for (from, datagram) in self.inbox.drain(..) {
-            // What is dropped is counted there.
+            // The node counts dropped datagrams itself.
             let _dropped = node.step(from, &datagram);
         }
         let mut buffer = [0; 1200];
@@ -221,7 +221,7 @@ impl Server {
                     self.disk.0.borrow_mut().told(outcome);
                     node.saved(outcome);
                 }
-                // Only witnesses of the small kind store such.
+                // Only small witnesses write records.
                 News::Recorded(_) => {}
             }
         }
@@ -243,7 +243,7 @@ const LOG_SLOTS: usize = 512;
 /// An hour.
 const FOREVER: u64 = 3_600_000_000;
 
-/// That of `coracle node`, in microseconds.
+/// The timing of `coracle node`, in microseconds.
 const TIMING: Timing = Timing {
     heartbeat: Ticks(50_000),
     election_min: Ticks(150_000),

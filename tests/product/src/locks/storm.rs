@@ -47,7 +47,7 @@ impl World {
                 self.pause_server(place, span, is_amid);
             }
             5..7 => {
-                // A machine that sleeps, whose clock may stand still.
+                // The machine sleeps, and its clock may stop too.
                 if self.chance.coin() {
                     self.servers[place].clock.stop_until(self.now, self.now + span);
                 }
@@ -100,7 +100,7 @@ impl World {
         Ok(())
     }
 
-    /// All nodes end at once. Those without disks have lost all.
+    /// Kills all nodes at once. Those without disks lose their state.
     fn lose_all(&mut self, longest: u64) {
         self.hide_holder();
         for place in 0..self.servers.len() {
@@ -110,7 +110,7 @@ impl World {
         }
     }
 
-    /// Often the one that holds the lock does not hear what becomes of the cluster.
+    /// Half of the time, cuts the lock's holder off from the cluster.
     fn hide_holder(&mut self) {
         if self.chance.coin()
             && let Some(holder) = self.running()
@@ -122,7 +122,7 @@ impl World {
         }
     }
 
-    /// Ends all faults, and waits until a command runs and all others stand in line.
+    /// Ends all faults, and waits until one command runs and all other holders are queued.
     ///
     /// # Errors
     /// If a promise is broken, or the cluster does not settle.
@@ -183,7 +183,7 @@ impl World {
             && self.holders.iter().all(|holder| holder.is_in_line(self.now))
     }
 
-    /// How many are in line, as the leader knows. Places of processes that are gone are there for a while.
+    /// The length of the queue on the leader. Places of dead processes remain for a while.
     fn places(&self) -> usize {
         let node = self.leader().and_then(|leader| self.servers[leader].node.as_ref());
         let prefix = Key::new(b"\0lock\0db\0").unwrap_or_default();
@@ -213,7 +213,7 @@ impl World {
         Ok(())
     }
 
-    /// While the lock is held, and others wait for it, nothing is written.
+    /// Checks that nothing is written while the lock is held and others wait for it.
     ///
     /// # Errors
     /// If an entry is written.
@@ -222,7 +222,7 @@ impl World {
             let last = |server: &Server| server.node.as_ref().map(|it| it.raft().last());
             world.servers.iter().filter_map(last).max()
         };
-        // Leases of processes that are gone end before.
+        // First let the leases of dead processes expire.
         self.run_until(self.now + 12 * SECOND)?;
         let before = last(self);
         self.run_until(self.now + span)?;
@@ -248,5 +248,6 @@ fn weather(chance: &mut Chance) -> Weather {
     Weather { lost: chance.below(300), doubled: chance.below(300), slow: chance.below(100) }
 }
 
-/// By then a command runs: after the longest span of a lock, twice, and the time to form a cluster.
+/// The deadline for a running command: twice the longest TTL of a lock, plus the time to form a
+/// cluster.
 const LONGEST_REST: u64 = 80 * SECOND;

@@ -1,4 +1,4 @@
-//! Machines, their network, and the true time by which they are judged.
+//! The machines, their network, and the true time that the checks use.
 
 use std::collections::BTreeMap;
 
@@ -17,12 +17,12 @@ enum Event {
     /// A datagram reaches a node, or the client with this address.
     ToServer(usize, u32, Box<[u8]>),
     ToClient(u32, Box<[u8]>),
-    /// The timer of a node, or of a holder. One with the number zero always counts.
+    /// The timer of a node or a holder. Timer number zero is never stale.
     Server(usize, u64),
     Holder(usize, u64),
-    /// A disk is done with all up to this record, if the node still lives.
+    /// A disk completes the writes up to this record, unless the node has since ended.
     Synced(usize, u32, u64),
-    /// A node is started, unless it was meanwhile.
+    /// A node starts, unless it has been started in the meantime.
     Starts(usize, u32),
     /// A holder's machine wakes up.
     Wakes(usize),
@@ -30,7 +30,7 @@ enum Event {
     Watches(usize),
 }
 
-/// How the network behaves: in thousandths.
+/// Network fault rates, in thousandths.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Weather {
     pub lost: u64,
@@ -54,10 +54,11 @@ pub struct World {
     pub chance: Chance,
     pub servers: Vec<Server>,
     pub holders: Vec<Holder>,
-    /// Who can hear whom: those on the same side, nodes first.
+    /// Each machine's side of the partition, nodes first. Only those on the same side hear each
+    /// other.
     pub sides: Vec<u32>,
     pub weather: Weather,
-    /// Only this node is left of a cluster with disks.
+    /// The sole survivor of a cluster with disks, if any.
     pub alone: Option<usize>,
     /// When commands were started, and by which holder.
     pub started: Vec<(u64, usize)>,
@@ -198,7 +199,7 @@ impl World {
         Ok(())
     }
 
-    /// Whether some node that can be heard knows the place before this one, or did, and has it no more.
+    /// Whether a reachable node reports that the place before this holder's is gone.
     fn is_next_gone(&mut self, at: usize) -> bool {
         let count = self.servers.len();
         let up = (0..count).filter(|place| self.servers[*place].node.is_some());
@@ -305,7 +306,7 @@ impl World {
         }
     }
 
-    /// A datagram may be lost, late and doubled.
+    /// Sends a datagram, which may be lost, delayed or duplicated.
     fn send(&mut self, side: usize, from: u32, to: Party, datagram: &[u8]) {
         let copies = 1 + u64::from(self.chance.permille(self.weather.doubled));
         for _ in 0..copies {
@@ -345,7 +346,7 @@ impl World {
         }
     }
 
-    /// A node's process is killed, and started again after this time. Without a disk it has lost all.
+    /// Kills a node's process and restarts it later. Without a disk it loses its state.
     pub fn kill(&mut self, place: usize, down: u64) {
         self.say(|| format!("node {place} is killed, for {} ms", down / 1000));
         self.servers[place].stop();
@@ -381,10 +382,10 @@ impl World {
         self.schedule(self.now + span, Event::Holder(at, 0));
     }
 
-    /// All but one are gone for ever, and that one goes on with all that it has.
+    /// Permanently loses all nodes but one, which continues with its data.
     ///
     /// # Errors
-    /// When it cannot.
+    /// If the survivor cannot continue.
     pub fn recover(&mut self, survivor: usize) -> Verdict {
         let (now, has_disk) = (self.now, self.servers[survivor].has_disk());
         if !has_disk && self.servers[survivor].condition().is_none_or(|it| it == Condition::Blank) {
@@ -415,7 +416,7 @@ impl World {
         Ok(())
     }
 
-    /// A client without a lock writes something.
+    /// Makes an unrelated client write something.
     pub fn write(&mut self) {
         let value = self.chance.number().to_le_bytes();
         let Some(place) = (0..self.servers.len()).find(|place| self.servers[*place].leads()) else {
@@ -468,10 +469,10 @@ impl World {
 }
 
 const HOLDERS: u32 = 3;
-/// How soon a watch tells of a change, in microseconds.
+/// The delay until a watch reports a change, in microseconds.
 const WATCH: u64 = 100_000;
 const FIRST_ADDRESS: u32 = 100;
-/// How many datagrams a socket keeps.
+/// The capacity of a socket, in datagrams.
 const SOCKET: usize = 300;
-/// Seconds from 1970 to some day.
+/// An arbitrary date, in seconds since 1970.
 const DATE: u64 = 1_800_000_000;

@@ -1,4 +1,4 @@
-//! What an operator does, following the manual.
+//! An operator's procedures, following the manual.
 
 use std::rc::Rc;
 use std::time::Duration;

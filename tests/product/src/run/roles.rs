@@ -1,4 +1,4 @@
-//! What an operator does with `coracle member add`, `promote` and `demote`.
+//! An operator's use of `coracle member add`, `promote` and `demote`.
 
 use std::rc::Rc;
 

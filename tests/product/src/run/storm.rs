@@ -92,7 +92,7 @@ impl Run {
         let (victim, length) = (victim(nodes, chance), Micros(chance.below(6 * election.0)));
         let trouble = match chance.below(8) {
             0 => Trouble::Hang { victim, length },
-            // A clock that stands still breaks a read lease.
+            // A stopped clock breaks a read lease.
             1 if self.plan.spec.lease.is_none() => Trouble::Sleep { victim, length },
             2 | 3 => return self.sim.pause_recent_client(chance.below(8), duration(length) * 4),
             _ => return,

@@ -50,7 +50,7 @@ impl Sim {
         }
     }
 
-    /// Like [`pause`](Self::pause), but the machine's clock stands still too.
+    /// Like [`pause`](Self::pause), but the machine's clock stops too.
     pub fn suspend(&self, id: u32, span: Duration) {
         self.pause(id, span);
         self.machine(id).clock.stop_until(micros(self.now()), micros(self.now() + span));
@@ -82,7 +82,7 @@ impl Sim {
         }
     }
 
-    /// Leaves room for `free` more bytes on a disk, or for any number.
+    /// Limits a disk's free space to `free` bytes, or removes the limit.
     pub fn limit_disk(&self, id: u32, free: Option<usize>) {
         self.say(format_args!("the disk of node {id} has room for {free:?} bytes"));
         self.machine(id).disk.borrow_mut().limit(free);

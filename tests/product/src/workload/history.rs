@@ -14,7 +14,7 @@ pub type WriteId = usize;
 /// A position in the order of all calls and returns.
 pub type Moment = u64;
 
-/// What the client of a write was told.
+/// The outcome reported to the client of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Unknown,

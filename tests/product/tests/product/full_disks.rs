@@ -1,4 +1,4 @@
-//! Disks that fill up, and have room again.
+//! Disks that fill up, and later have space again.
 
 use std::time::Duration;
 

@@ -24,7 +24,7 @@ const fn losing(lost: u64) -> Weather {
     Weather { lost, ..FAIR }
 }
 
-/// Some datagrams are also doubled and overtaken.
+/// Some datagrams are also duplicated and reordered.
 const fn disorderly(lost: u64) -> Weather {
     Weather { lost, doubled: 100, slow: 100, slow_by: Micros(20_000), ..FAIR }
 }

@@ -123,7 +123,7 @@ fn transfer(sim: &Sim, snapshot_chunks: Option<u16>, lost: u64) -> (u32, u32) {
 #[track_caller]
 fn check_pace(before: &Counters, after: &Counters, chunks: u16) {
     let sent = after.chunks_sent - before.chunks_sent;
-    // Both looks lie between two heartbeats.
+    // Both checks fall between two heartbeats.
     let intervals = after.heartbeats - before.heartbeats + 1;
     assert!(sent <= u32::from(chunks) * intervals, "{sent} chunks in {intervals} intervals");
 }

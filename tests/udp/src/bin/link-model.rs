@@ -1,6 +1,7 @@
-//! What default timing does on slow links in virtual time, as a table in Markdown. It repeats exactly.
+//! Prints a Markdown table of the default timing on slow links, in virtual time. It is
+//! deterministic.
 //!
-//! With `--seeds NUMBER` it prints the spans of each seed up to this one.
+//! With `--seeds NUMBER` it prints the durations for each seed up to that number.
 
 use coracle_udp::model::links::{LIMIT_MS, Link, Spans, run};
 

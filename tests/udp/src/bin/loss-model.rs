@@ -1,4 +1,4 @@
-//! What loss leaves of a cluster's rate in virtual time, as a table in Markdown. It repeats exactly.
+//! Prints a Markdown table of throughput under loss, in virtual time. It is deterministic.
 
 use coracle_udp::model::{Plan, run};
 
@@ -33,7 +33,7 @@ fn main() {
     }
 }
 
-/// In percent: how much is lost, and how much of the rate is to be left.
+/// The loss, and the share of throughput that must remain, in percent.
 const LOSSES: [(u32, u32); 6] = [(0, 100), (1, 98), (5, 90), (10, 75), (20, 50), (30, 30)];
 /// Two seconds.
 const SPAN: u64 = 2_000_000;

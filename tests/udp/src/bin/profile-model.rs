@@ -1,5 +1,5 @@
-//! What the profiles `wan` and `quiet` do in virtual time where datagrams are late and lost, as a table in Markdown.
-//! It repeats exactly.
+//! Prints a Markdown table of the profiles `wan` and `quiet` under delay and loss, in virtual time.
+//! It is deterministic.
 
 use coracle::{Ticks, Timing};
 use coracle_udp::model::profiles::{Link, failover, idle};

@@ -1,4 +1,4 @@
-//! What a client asks of the store's keys.
+//! A client's operations on the store's keys.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use super::{Client, DATAGRAM, Failure};
 use crate::changes::{CHANGED_KEYS, KeyChange, Values};
 
 impl Client {
-    /// Has the store do this: the version that it makes, and the response, which is no refusal.
+    /// Runs a store command. Returns the resulting version and the response, which is never a
+    /// refusal.
     ///
     /// # Errors
     /// `Failure`, after at most `limit`.
@@ -34,7 +35,7 @@ impl Client {
         }
     }
 
-    /// Sets a key to a value, and gives the version that this makes.
+    /// Sets a key, and returns the resulting version.
     ///
     /// # Errors
     /// `Failure`, after at most `limit`.
@@ -43,8 +44,8 @@ impl Client {
         self.command(&store::Command::Set { key, value }, limit).map(|(version, _)| version)
     }
 
-    /// Sets a key if it has this value, or none. The version that this makes, or that of what was there instead,
-    /// which is zero if that was nothing.
+    /// Sets a key if it has the expected value, or is unset for `None`. Returns the new version, or
+    /// else the existing value's version, which is zero for an unset key.
     ///
     /// # Errors
     /// `Failure`, after at most `limit`.
@@ -76,13 +77,12 @@ impl Client {
         }
     }
 
-    /// Changes several keys, each of which has its number for a name, if all that is expected holds. Whether it
-    /// did.
+    /// Changes several keys, named by number, if all conditions hold. Returns whether it did.
     ///
     /// # Errors
     /// `Failure`, after at most `limit`.
     pub fn change_keys(&mut self, change: &KeyChange, limit: Duration) -> Result<bool, Failure> {
-        // Keys that begin with a zero byte are in no list.
+        // Lists omit keys that begin with a zero byte.
         let name = |key| [u8::try_from(key).expect("there are few") + FIRST_KEY];
         let names: Vec<[u8; 1]> = (0..CHANGED_KEYS).map(name).collect();
         let values: Vec<[u8; 8]> = change
@@ -142,5 +142,5 @@ impl Client {
     }
 }
 
-/// The name of the first key that is changed with others.
+/// The name of the first key in multi-key changes.
 const FIRST_KEY: u8 = b'a';

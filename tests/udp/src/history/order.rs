@@ -1,20 +1,21 @@
 //! Whether there is an order of the operations on one key that explains all answers.
 //!
-//! No value is written twice, so each answer names the write that it has seen. A write, the answers that have seen
-//! it, the swap that it was taken by, what has seen that, and so on have one order, and nothing comes between them:
-//! they are a chain. Two chains have an order unless each has an operation that ended before one of the other began.
-//! If each two of them have one, so have all: in a ring of chains that must precede each other, the one whose first
-//! end is the earliest must precede its predecessor too. So no search is needed, however many clients there are.
+//! No value is written twice, so each answer identifies the write that it saw. A write, its reads,
+//! the swap that replaced it, that swap's reads and so on have a fixed order with nothing in
+//! between: they form a chain. Two chains can be ordered unless each has an operation that ended
+//! before one of the other began. If every pair can be ordered, so can all: in a cycle of chains
+//! that must precede each other, the one with the earliest first end must also precede its
+//! predecessor. So no search is needed, however many clients there are.
 
 use std::collections::HashMap;
 
-/// What an operation has seen and done, once that is known.
+/// The known effect of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Done {
-    /// When it was called, and when it had ended.
+    /// The times of its call and its end.
     pub called: u64,
     pub ended: u64,
-    /// The value that it has found, if it says so. The inner one is none where the key was not set.
+    /// The value that it read, if any. The inner `None` means an unset key.
     pub seen: Option<Option<u64>>,
     /// The value that it has written.
     pub written: Option<u64>,
@@ -34,7 +35,7 @@ pub(super) fn is_there(operations: &[Done]) -> bool {
                 match seen {
                     None => all.entry(Some(written)).or_default().write = Some(done),
                     Some(seen) => {
-                        // What was written over cannot be written over again.
+                        // Two swaps cannot replace the same value.
                         if all.entry(seen).or_default().swap.replace(done).is_some() {
                             return false;
                         }
@@ -52,7 +53,7 @@ pub(super) fn is_there(operations: &[Done]) -> bool {
         let Some(chain) = Chain::from(first, &all) else { return false };
         chains.push(chain);
     }
-    // A swap that is in no chain has seen what was written only by others that have seen it.
+    // A swap outside every chain is part of a cycle of swaps.
     let swaps = all.values().filter(|value| value.swap.is_some()).count();
     if chains.iter().map(|chain| chain.swaps).sum::<usize>() != swaps {
         return false;
@@ -62,14 +63,14 @@ pub(super) fn is_there(operations: &[Done]) -> bool {
     })
 }
 
-/// A value, and everything that has to do with it.
+/// A value and the operations that involve it.
 #[derive(Default)]
 struct Value<'a> {
     is_written: bool,
-    /// What wrote it without a look at the one before.
+    /// The unconditional write that set it.
     write: Option<&'a Done>,
     reads: Vec<&'a Done>,
-    /// What has taken it for another one.
+    /// The swap that replaced it.
     swap: Option<&'a Done>,
 }
 
@@ -80,7 +81,7 @@ struct Chain {
 }
 
 impl Chain {
-    /// Everything from this value on that must follow at once, if it can have happened in this order.
+    /// Builds the chain that starts at this value, if its order is consistent with real time.
     fn from(first: &Value<'_>, all: &HashMap<Option<u64>, Value<'_>>) -> Option<Self> {
         let is_first = first.write.is_none();
         let mut chain =
@@ -96,7 +97,7 @@ impl Chain {
         }
     }
 
-    /// These come next, in any order.
+    /// Appends operations that may come in any order among themselves.
     fn take(&mut self, next: &[&Done]) -> Option<()> {
         let first_end = next.iter().map(|done| done.ended).min().unwrap_or(u64::MAX);
         let last_call = next.iter().map(|done| done.called).max().unwrap_or(0);

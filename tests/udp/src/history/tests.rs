@@ -45,7 +45,8 @@ fn what_a_lost_swap_has_written_counts_from_when_it_was_seen_through_others_too(
     }
 }
 
-/// Ten clients, of whose operations a tenth are lost, on a key whose every answer is true; then one is not.
+/// Ten clients, a tenth of whose operations are lost, get correct answers for one key, except for
+/// one.
 #[test]
 fn a_lie_among_thousands_of_answers_is_found_and_shown() {
     let (mut history, mut value, mut lie) = (History::default(), None, None);
@@ -137,7 +138,7 @@ fn what_was_refused_explains_nothing() {
     assert!(history.check().is_err());
 }
 
-/// What the search of Wing and Gong knows of an operation, and whether it was answered.
+/// An operation for the Wing and Gong search, and whether it was answered.
 #[derive(Clone, Copy, Debug)]
 struct Said(What, bool);
 
@@ -191,7 +192,7 @@ fn the_judgement_is_that_of_a_search_through_all_orders() {
         let (mut history, mut open, mut value) = (History::default(), Vec::new(), 0);
         for _ in 0..4 + draw(10) {
             if open.len() < 4 && draw(2) == 0 {
-                // Mostly what was written lately, so that many answers can be explained.
+                // Prefer recent values, so that many histories are linearizable.
                 let lately =
                     Some(value.max(draw(3)) - draw(3).min(value)).filter(|value| *value > 0);
                 open.push(match draw(3) {

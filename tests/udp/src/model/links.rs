@@ -5,12 +5,12 @@ use coracle::{Part, RoleName};
 
 use super::{Arrival, COMMAND_BYTES, Event, Member, Model, NODES, Plan, TIMING, WAY, member};
 
-/// What the links between nodes are like.
+/// The properties of the links between nodes.
 #[derive(Clone, Copy, Debug)]
 pub struct Link {
-    /// For how long a datagram is on its way, in milliseconds.
+    /// The one-way delay, in milliseconds.
     pub way_ms: u64,
-    /// Whether that is drawn for each datagram, from half of it to one and a half times as long.
+    /// Whether each datagram's delay varies between 0.5 and 1.5 times that.
     pub varies: bool,
     /// Of a thousand datagrams, how many are lost.
     pub lost: u32,
@@ -25,13 +25,13 @@ pub struct Spans {
     pub election: Option<u64>,
     /// From the death of the leader to the first command that the next one has committed.
     pub command: Option<u64>,
-    /// From the start of a blank node in the place of the dead one until it has its vote.
+    /// From the start of the blank replacement until it is a voter.
     pub vote: Option<u64>,
 }
 
 impl Link {
-    /// Within how many milliseconds there is to be a leader: ten round trips, or ten of the longest
-    /// election timeouts if that is longer.
+    /// The deadline for a leader, in milliseconds: ten round trips or ten maximum election
+    /// timeouts, whichever is longer.
     #[must_use]
     pub fn promise_ms(&self) -> u64 {
         (20 * self.way_ms).max(10 * TIMING.election_max.0 / 1000)
@@ -62,7 +62,7 @@ pub fn run(link: Link, seed: u64) -> Spans {
     spans
 }
 
-/// Forms a cluster and kills its leader. Says which member that was, if there is another leader.
+/// Forms a cluster and kills its leader. Returns the killed member if a successor was elected.
 fn elect(link: Link, seed: u64) -> (Model, Spans, Option<usize>) {
     let mut model = Model::new(&Plan { seed, lost: link.lost, inflight: 1, span: 0 }, TIMING);
     let way = (link.way_ms * 1000).max(WAY);
@@ -89,7 +89,7 @@ fn has_committed_a_command(member: &Member) -> bool {
 }
 
 impl Model {
-    /// Lets time pass until this is so, and says how many milliseconds that took.
+    /// Advances time until the condition holds, and returns the milliseconds taken.
     fn until(&mut self, is_so: impl Fn(&Self) -> bool) -> Option<u64> {
         let start = self.now;
         for passed in 0..=LIMIT_MS {

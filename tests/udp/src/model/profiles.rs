@@ -1,12 +1,12 @@
-//! The timings of `coracle node --profile` on slow links that lose datagrams: how soon a dead leader is replaced in an
-//! idle cluster, and how seldom one that lives is.
+//! The timings of `coracle node --profile` on slow, lossy links: how soon an idle cluster replaces
+//! a dead leader, and how seldom a live one.
 
 use coracle::{Index, Timing};
 use rand_core::Rng;
 
 use super::{Model, Outcome, Plan, WAY};
 
-/// What the links between nodes are like.
+/// The properties of the links between nodes.
 #[derive(Clone, Copy, Debug)]
 pub struct Link {
     /// The shortest round trip in milliseconds. The longest is twice as long.
@@ -15,10 +15,10 @@ pub struct Link {
     pub lost: u32,
 }
 
-/// What a cluster did while nobody asked it for anything.
+/// Statistics of an idle cluster.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Idle {
-    /// Leaders that were replaced although they lived.
+    /// Live leaders that were replaced.
     pub elections: u64,
     /// Datagrams between nodes.
     pub datagrams: u64,
@@ -26,7 +26,7 @@ pub struct Idle {
     pub bytes: u64,
 }
 
-/// Lets a cluster be idle for some hours.
+/// Runs an idle cluster for some hours.
 #[must_use]
 pub fn idle(timing: Timing, link: Link, hours: u64, seed: u64) -> Idle {
     let mut model = formed(timing, link, seed).0;
@@ -38,11 +38,11 @@ pub fn idle(timing: Timing, link: Link, hours: u64, seed: u64) -> Idle {
     Idle { elections: after - before, datagrams, bytes }
 }
 
-/// How many milliseconds three blank nodes that start together need to have a leader, and an idle cluster
-/// needs to have the next one after its leader was killed.
+/// Returns the milliseconds that three blank nodes need to elect a leader, and that an idle cluster
+/// needs to replace a killed one.
 ///
 /// # Panics
-/// When there is none within ten minutes.
+/// If there is no leader within ten minutes.
 #[must_use]
 pub fn failover(timing: Timing, link: Link, seed: u64) -> (u64, u64) {
     let (mut model, formation) = formed(timing, link, seed);
@@ -120,6 +120,6 @@ mod tests {
     }
 
     const IP_AND_UDP: u64 = 28;
-    /// What a sealed datagram has more.
+    /// The overhead of a sealed datagram, in bytes.
     const ENVELOPE: u64 = 32;
 }

@@ -1,4 +1,4 @@
-//! An ear and a mouth on all ways of a relay.
+//! Reads and injects datagrams in all directions of a relay.
 
 use std::sync::{Arc, MutexGuard, PoisonError};
 
@@ -6,29 +6,29 @@ use mio::Waker;
 
 use super::{Shared, Way};
 
-/// Hears what passes a relay, and sends on its ways as if it were any end.
+/// Records a relay's traffic, and sends datagrams as any endpoint.
 #[derive(Clone)]
 pub struct Tap {
     shared: Arc<Shared>,
     waker: Arc<Waker>,
 }
 
-/// A datagram that an end has sent, and where.
+/// A recorded datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Passed {
-    /// From whom it was, and to whom.
+    /// Its sender and receiver.
     pub way: Way,
     /// Its bytes.
     pub datagram: Vec<u8>,
 }
 
-/// What was heard, and what is to be sent.
+/// Recorded datagrams, and those queued for injection.
 #[derive(Default)]
 pub(super) struct Tapped {
     is_heard: bool,
-    /// The last ones, by the place of their way.
+    /// The most recent datagrams, each with the index of its direction.
     heard: Vec<(usize, Vec<u8>)>,
-    /// How many there were in all.
+    /// The total number recorded.
     count: usize,
     ordered: Vec<(usize, Vec<u8>)>,
 }
@@ -39,14 +39,14 @@ impl Tap {
         Self { shared, waker }
     }
 
-    /// What was sent since the first tap, whether it arrived or not; of very much the last part.
+    /// The most recent datagrams sent since the first tap, whether or not they arrived.
     #[must_use]
     pub fn heard(&self) -> Vec<Passed> {
         let tapped = self.shared.tapped();
         tapped.heard.iter().map(|(place, datagram)| self.passed(*place, datagram)).collect()
     }
 
-    /// One of those, by any number.
+    /// Picks a recorded datagram, by `number` modulo their count.
     #[must_use]
     pub fn pick(&self, number: u64) -> Option<Passed> {
         let tapped = self.shared.tapped();
@@ -55,7 +55,7 @@ impl Tap {
         Some(self.passed(*place, datagram))
     }
 
-    /// Sends a datagram to `way.to`, as if it were from `way.from`. No fault befalls it.
+    /// Sends a datagram to `way.to` as if from `way.from`, bypassing the faults.
     ///
     /// # Panics
     /// If the relay cannot be woken.
@@ -69,7 +69,7 @@ impl Tap {
         self.waker.wake().expect("a relay that runs");
     }
 
-    /// How many ends there are.
+    /// The number of endpoints.
     #[must_use]
     pub fn ends(&self) -> usize {
         self.shared.ends
@@ -106,5 +106,5 @@ impl Shared {
     }
 }
 
-/// As many are kept, and as many can be on order.
+/// The limit on both recorded and queued datagrams.
 const MOST: usize = 1 << 16;

@@ -24,8 +24,8 @@ fn receive(socket: &UdpSocket) -> (Vec<u8>, SocketAddr) {
     (buffer[..length].to_vec(), from)
 }
 
-/// Sends so many numbers from the first to the second, the last one over a good way, and gives
-/// those that arrive.
+/// Sends `count` numbers from the first endpoint to the second, the last without faults, and
+/// returns those that arrive.
 fn arrivals(relay: &Relay, ends: &[UdpSocket], count: u32) -> Vec<u32> {
     let to = relay.address(WAY.to);
     for number in 0..count {

@@ -1,4 +1,4 @@
-//! The bytes of the model's datagrams, by `WIRE.md` and with another implementation than core's.
+//! Encodes the model's datagrams according to `WIRE.md`, independently of the core.
 
 use std::collections::HashSet;
 
@@ -17,7 +17,7 @@ pub struct Wire {
 
 struct Secret {
     member: Key,
-    /// What seals, by scope.
+    /// The sealing key for each scope.
     sealing: [[u8; 32]; 3],
 }
 
@@ -29,7 +29,7 @@ impl Wire {
         Self { secrets: keys.map(Secret::new).collect() }
     }
 
-    /// What a process with this scope has in its file.
+    /// The key that a process with this scope has in its file.
     pub fn key(&self, key: datagram::Key, scope: Scope) -> Key {
         self.secret(key).map_or(Key::Plain, |secret| secret.key(scope))
     }
@@ -55,7 +55,7 @@ impl Wire {
         let cipher = XChaCha20Poly1305::new(&secret.sealing[scope(mark.head.scope)].into());
         let context = [secret.clear(&mark.head), receiver.to_vec()].concat();
         let seal = cipher.encrypt_inout_detached(&nonce.into(), &context, (&mut *text).into());
-        // What the adversary changed is not what the mark was made of.
+        // The mark covers the original head, not the adversary's changes.
         [secret.clear(head), text, seal.expect("a short text").to_vec()].concat()
     }
 }
@@ -83,7 +83,7 @@ impl Secret {
         key.expect("a member's key makes the others")
     }
 
-    /// What stands before the text or the mark, and can be read by all.
+    /// The cleartext that precedes the text or the mark.
     fn clear(&self, head: &Head) -> Vec<u8> {
         let (kind, sender, echo) = match head.body {
             Body::Sealed(_) => (2, 0, 0),
@@ -102,7 +102,7 @@ impl Secret {
     }
 }
 
-/// Clients have none.
+/// The node id at an address; zero for clients.
 pub fn id(address: datagram::Address) -> u32 {
     if is_node(address) { u32::from(address) + 1 } else { 0 }
 }
@@ -112,7 +112,7 @@ pub fn salt(salt: Salt) -> [u8; 16] {
     (salt << 64 | salt).to_le_bytes()
 }
 
-/// Core reads of a text only whether it is a request, and whose.
+/// The core inspects a text only to see whether it is a request, and of which kind.
 pub fn text(text: Text) -> Vec<u8> {
     let (number, want) = match text {
         Text::Word => return vec![1, 0, 0, 0],
@@ -141,5 +141,5 @@ fn number(number: u64) -> [u8; 6] {
     [a, b, c, d, e, f]
 }
 
-/// No walk changes keys more often.
+/// An upper bound on the key changes in a walk.
 const GENERATIONS: usize = 40;

@@ -1,7 +1,7 @@
-//! Rule 5: the leader crashes on its way through a replacement.
+//! Rule 5: the leader crashes during a replacement.
 //!
-//! With three members a crash of the leader beside a member that is not yet replaced is beyond the
-//! bound, so who is left halts, and with five members it is not.
+//! With three members, a leader crash while another member awaits replacement exceeds the bound, so
+//! the survivor halts. With five members it does not.
 
 use coracle_model::message::Configuration;
 use coracle_model::rules::Role;

@@ -26,7 +26,7 @@ fn who_was_cut_off_from_a_rolling_restart_is_hopeless_and_not_dead() {
     assert!(!stage.world.is_beyond);
 }
 
-/// An answer of 2 to 1 is on its way while 2 restarts and is replaced, and arrives then.
+/// An answer from 2 to 1 is delayed until 2 has restarted and been replaced.
 fn late_answer(mistake: Option<Mistake>) -> Stage {
     let mut stage = Stage::formed(3, mistake, &[0, 1, 2]);
     stage.take(Step::Round(1)).expect("no violation");
@@ -120,7 +120,7 @@ fn who_forgets_where_it_should_halt_is_found_by_what_clients_were_told() {
     assert_eq!(stage.live(&[0, 1]), Err(Violation::LastCopyErased));
 }
 
-/// A learner that was fed everything, and beyond the bound is the last that holds it.
+/// A fully caught-up learner holds the last copy, beyond the bound.
 fn last_copy(mistake: Option<Mistake>) -> (Stage, Result<(), Violation>) {
     let mut stage = Stage::serving(3);
     stage.rules.mistake = mistake;

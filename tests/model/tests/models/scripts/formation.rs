@@ -7,7 +7,7 @@ use super::stage::Stage;
 
 const ALL: &[u8] = &[0, 1, 2];
 
-/// All are in one epoch, which serves.
+/// Asserts that all processes end up in one epoch, which serves.
 fn assert_one_epoch(stage: &mut Stage) {
     stage.live(ALL).expect("no violation");
     stage.serve(ALL);
@@ -62,7 +62,7 @@ fn who_dies_after_it_accepted_is_replaced() {
     assert!(stage.process(0).configuration().is_some_and(|(_, it)| it.names(stage.process(1).me)));
 }
 
-/// Process 0 forms, so many of its appends reach 1, and it dies.
+/// Process 0 forms an epoch, delivers this many appends to 1, and dies.
 fn coordinator_dies_after(appends: usize) -> (Stage, [u8; 5]) {
     let mut stage = Stage::new(3, None);
     stage.act(Step::Round(0), ALL).expect("no violation");

@@ -1,4 +1,4 @@
-//! What each mistake does where the rules hold.
+//! Scripts that pass under the rules, and show the effect of each mistake.
 
 use coracle_model::invariants::Violation;
 use coracle_model::message::Body;
@@ -77,7 +77,7 @@ fn old_answers(mistake: Option<Mistake>) -> Result<bool, Violation> {
     for _ in 0..3 {
         stage.act(Step::Replicate(0), &[0, 1])?;
     }
-    // The first append to 2 names an entry before, which it lacks.
+    // The first append to 2 names a previous entry that it lacks.
     let first = stage.world.network.iter().position(|message| {
         message.to.id == 2 && matches!(message.body, Body::Append { previous: 1, .. })
     });

@@ -1,4 +1,4 @@
-//! The stage of a script, and what all scripts do on it.
+//! The harness shared by all scripts.
 
 use coracle_model::invariants::Violation;
 use coracle_model::message::{Body, Entry, Kind};
@@ -24,7 +24,7 @@ impl Stage {
         self.world.step(&self.rules, step)
     }
 
-    /// Delivers what was sent since the last call, and what follows, between these; loses the rest.
+    /// Delivers new messages and their consequences among `ids`, and drops the rest.
     pub fn settle(&mut self, ids: &[u8]) -> Outcome {
         while let Some(message) = self.world.network.get(self.next) {
             let is_ours = ids.contains(&message.from.id) && ids.contains(&message.to.id);
@@ -42,7 +42,7 @@ impl Stage {
         self.settle(ids)
     }
 
-    /// The numbers of the answers from one to another so far.
+    /// The numbers of all hello replies sent to this id.
     pub fn answers(&self, to: u8) -> Vec<usize> {
         let all = self.world.network.iter().enumerate();
         all.filter(|(_, message)| {
@@ -52,7 +52,7 @@ impl Stage {
         .collect()
     }
 
-    /// An epoch whose members are committed, by these.
+    /// An epoch whose configuration was committed by the processes in `by`.
     pub fn formed(members: u8, mistake: Option<Mistake>, by: &[u8]) -> Self {
         let mut stage = Self::new(members, mistake);
         let all: Vec<u8> = (0..members).collect();
@@ -77,7 +77,7 @@ impl Stage {
         stage
     }
 
-    /// The leader takes a new life of this id as its learner and feeds it all, between these.
+    /// The leader makes this id's new incarnation its learner and catches it up, among `ids`.
     pub fn feed(&mut self, leader: u8, learner: u8, ids: &[u8]) {
         self.act(Step::Round(leader), ids).expect("no violation");
         assert_eq!(self.take(Step::Manage(leader)), Ok(true));
@@ -88,7 +88,7 @@ impl Stage {
         assert_eq!(self.world.processes[usize::from(learner)].log, leader.log);
     }
 
-    /// These live on for some turns, and all that they say to each other arrives.
+    /// Runs these processes for some turns, delivering all messages between them.
     pub fn live(&mut self, ids: &[u8]) -> Outcome {
         for turn in 0..12 {
             for id in ids {
@@ -108,7 +108,7 @@ impl Stage {
         Ok(true)
     }
 
-    /// One more command is taken by whoever leads, and acknowledged by these.
+    /// Proposes one more command, and asserts that these processes acknowledge it.
     pub fn serve(&mut self, ids: &[u8]) {
         let before = self.world.ledger.acknowledged();
         for id in ids {
@@ -122,7 +122,7 @@ impl Stage {
         &self.world.processes[usize::from(id)]
     }
 
-    /// The last message to this id of which this is true.
+    /// The last message to this id that matches `is`.
     pub fn last_to(&self, id: u8, is: impl Fn(&Body) -> bool) -> usize {
         let network = &self.world.network;
         let last = network.iter().rposition(|message| message.to.id == id && is(&message.body));
