@@ -2,24 +2,24 @@
 # Shared by all parts. tests/run starts each part in the repository's root, with an empty folder in PART_FOLDER.
 
 readonly work=${PART_FOLDER:?run this part with tests/run}
-# Holds what the parts share.
+# The folder that the parts share.
 readonly parts=${work%/*}
 readonly target_dir=${CARGO_TARGET_DIR:-target}
 readonly TARGET=thumbv7m-none-eabi
-# Miri comes with a nightly toolchain only; this one is known to have it.
+# Miri needs a nightly toolchain; this one is known to include it.
 readonly NIGHTLY=nightly-2026-05-20
 readonly SEEDS=${SEEDS:-12000}
 # The same packages and features as plain `cargo test`, so that nothing is compiled twice.
 readonly WHOLE=(--locked --workspace)
-# For what runs briefly, or never.
+# For code that runs briefly or not at all.
 readonly UNOPTIMISED=(--locked --config profile.dev.package.coracle.opt-level=0)
 
-# Runs what only computes. It leaves the processors to tests with timing.
+# Runs a CPU-bound command at low priority, leaving the processors to timing-sensitive tests.
 aside() {
     nice -n 19 "$@"
 }
 
-# Runs what prints cargo's test results, and counts them. None at all is a failure.
+# Runs a command that prints cargo's test results, and counts them. Running no tests is a failure.
 count() {
     local status=0 good
     "$@" 2>&1 | tee "$work/tests" || status=$?
@@ -30,12 +30,12 @@ count() {
     [ "$good" -gt 0 ] || fail 'no test ran'
 }
 
-# Runs commands side by side, at most as many as the first argument says, and shows what each has printed
-# when it ends.
+# Runs commands in parallel, at most as many as the first argument says, and prints each one's
+# output when it ends.
 side_by_side() {
     local most=$1 command place=0 status=0 running=()
     shift
-    # As many bytes as there are places: who begins takes one, and gives it back.
+    # The FIFO is a semaphore with one byte per slot.
     mkfifo "$work/places"
     exec 8<>"$work/places"
     rm "$work/places"

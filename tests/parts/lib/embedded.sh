@@ -4,7 +4,7 @@
 # The libraries for microcontrollers, and their optional features.
 readonly EMBEDDED=(coracle coracle-{board,c,flash,machines,rules})
 readonly OPTIONAL=coracle/envelope,coracle/defmt,coracle-flash/defmt,coracle-machines/defmt
-# What core and the state machines build for, beside it.
+# The other targets that the core and the state machines build for.
 readonly TARGETS=(thumbv6m-none-eabi thumbv7em-none-eabihf riscv32imac-unknown-none-elf)
 
 # Runs clippy for the microcontroller, with these arguments for cargo.
@@ -48,7 +48,8 @@ check_no_alloc() {
     done
 }
 
-# Checks a program for the microcontroller that needs these crates and has no allocator. The first is in this file.
+# Checks a microcontroller program that uses these crates and has no allocator. The first argument
+# is the first crate's metadata file.
 link() {
     local checked=$1 crate
     shift
@@ -61,14 +62,14 @@ link() {
         --extern "$1=$checked" --emit metadata -o "$work/linked.rmeta" -
 }
 
-# What the target must print, from within tests/firmware.
+# Prints the output expected from the target. Call it from within tests/firmware.
 host_prints() {
-    # It runs for a moment, and the profile of the images would take minutes.
+    # It runs only briefly, and building with the images' profile would take minutes.
     CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_PROFILE_DEV_LTO=off CARGO_PROFILE_DEV_DEBUG=0 \
         aside cargo run --locked --quiet --package coracle-trace --target "$(host)"
 }
 
-# What this machine is called as a target.
+# Prints this machine's target triple.
 host() {
     rustc --version --verbose | sed -n 's/^host: //p'
 }

@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2154 # common.sh sets the variables.
 # Installs and probes what the parts need.
 
-# Installs one thing at a time, whichever parts ask for it.
+# Runs an installation under a lock that all parts share.
 alone() {
     flock --close "$parts/installing" "$@"
 }
@@ -11,7 +11,7 @@ install_packages() {
     alone apt-get -qq update && alone apt-get -qq install --yes --no-install-recommends "$@" >/dev/null
 }
 
-# Installs what tests/firmware is run and measured with.
+# Installs the tools that run and measure tests/firmware.
 install_emulator() {
     local missing=()
     command -v qemu-system-arm >/dev/null || missing+=(qemu-system-arm)
@@ -31,14 +31,14 @@ install_miri() {
     alone rustup component add --toolchain "$NIGHTLY" miri rust-src
 }
 
-# Installs what makes machines with a Debian of their own.
+# Installs the tools that create Debian containers.
 install_debian() {
     if ! command -v systemd-nspawn >/dev/null || ! command -v mmdebstrap >/dev/null; then
         install_packages systemd-container mmdebstrap
     fi
 }
 
-# Whether a namespace with a rule that loses datagrams can be made here.
+# Whether this machine can create a namespace with a rule that drops datagrams.
 probe_namespace() {
     local name="coracle-probe-$BASHPID" status=0
     ip netns add "$name" 2>"$work/probe" || return

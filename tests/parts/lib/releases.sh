@@ -18,7 +18,7 @@ build_release() {
     [ ! -x "$program" ] || return 0
     echo "building the program of $commit"
     mkdir -p "$source" "${program%/*}"
-    # Fresh dates, so that cargo does not take another release's crates for these.
+    # Use fresh timestamps, so that cargo does not mistake another release's crates for these.
     git archive "$commit" | tar --extract --touch --directory "$source"
     # This shares our dependencies. Cargo keeps the release's own crates apart only if their version differs.
     build=$(realpath -m "$target_dir")
@@ -26,7 +26,7 @@ build_release() {
     # Its nodes are asked over UDP only.
     (cd "$source" && CARGO_TARGET_DIR=$source/target CARGO_BUILD_BUILD_DIR=$build CARGO_PROFILE_DEV_DEBUG=0 \
         aside cargo build "${UNOPTIMISED[@]}" --quiet --no-default-features --bin coracle)
-    # Renamed, so that an interrupted copy is not taken for the program.
+    # Copy and then rename, so that an interrupted copy is not mistaken for the program.
     cp "$source/target/debug/coracle" "$program.new"
     mv "$program.new" "$program"
 }
