@@ -28,7 +28,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use crate::faults::Probability;
 use crate::timing::TimingArguments;
 use durable::SyncFloor;
-use report::{Durable, DurableFloor, Report};
+use report::{Comparison, Durable, DurableFloor};
 use subject::{Cluster, Driven, Floor};
 
 /// `coracle bench`.
@@ -201,7 +201,7 @@ fn measure(
     cluster: &mut Cluster,
     inflight: u16,
     progress: &ProgressBar,
-) -> io::Result<Report> {
+) -> io::Result<Comparison> {
     let mut ours = cluster.load(arguments, inflight)?;
     let sizes = cluster.sizes(&ours.flow)?;
     let mut floor = Floor::start(arguments.nodes, sizes, None)?;
@@ -234,7 +234,7 @@ fn measure(
     let (ours, theirs) = (&ours.measured, &theirs.measured);
     let durable = |subject| syncs.as_ref().map(|syncs| Durable::new(subject, theirs, syncs));
     let report =
-        Report::new(arguments, inflight, ours, theirs, repeated).with_durable(durable(ours));
+        Comparison::new(arguments, inflight, ours, theirs, repeated).with_durable(durable(ours));
     Ok(match &beside {
         Some(Driven { measured, .. }) if arguments.durable_floor => report.with_durable_floor(
             durable(measured).map(|it| DurableFloor::new(ours, theirs, measured, &it)),

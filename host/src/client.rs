@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use coracle_machines::store::{MAX_VALUE_BYTES, Query};
 use coracle_server::{Session, decode_token};
-use coracle_store::{Client, Do};
+use coracle_store::{Client, Mutation};
 
 use crate::commands::{Encoded, LineError, decode, split_verb, value};
 use crate::key;
@@ -123,15 +123,19 @@ impl Task {
                 let value = value.map_or_else(|| read_value(how.file.as_deref()), Ok)?;
                 let key = key.into_bytes();
                 let condition = how.condition_of(&key);
-                Self::Change(Transaction::one(condition, Do::Set { key, value, life: how.life() }))
+                Self::Change(Transaction::one(
+                    condition,
+                    Mutation::Set { key, value, life: how.life() },
+                ))
             }
-            Request::Delete { key } if arguments.prefix => {
-                Self::Change(Transaction::one(None, Do::DeletePrefix { prefix: key.into_bytes() }))
-            }
+            Request::Delete { key } if arguments.prefix => Self::Change(Transaction::one(
+                None,
+                Mutation::DeletePrefix { prefix: key.into_bytes() },
+            )),
             Request::Delete { key } => {
                 let key = key.into_bytes();
                 let condition = arguments.change.condition_of(&key);
-                Self::Change(Transaction::one(condition, Do::Delete { key }))
+                Self::Change(Transaction::one(condition, Mutation::Delete { key }))
             }
             Request::Transaction => Self::Change(Transaction::read(os::stdin().lock())?),
             Request::Integer => Self::Integer,

@@ -34,7 +34,7 @@ pub use arguments::ClusterArguments;
 pub use children::Children;
 use folder::Folder;
 use network::Network;
-use nodes::{Member, Nodes, StartError};
+use nodes::{Nodes, PlacedNode, StartError};
 #[cfg(feature = "zeromq")]
 pub use script::in_order;
 pub use script::run as run_script;
@@ -218,7 +218,7 @@ impl Cluster {
 }
 
 fn servers(nodes: &Nodes) -> Vec<Server<SocketAddr>> {
-    let server = |node: &Member| Server { address: node.address, id: Some(node.id) };
+    let server = |node: &PlacedNode| Server { address: node.address, id: Some(node.id) };
     nodes.members().iter().map(server).collect()
 }
 
@@ -241,7 +241,7 @@ fn start_nodes(arguments: &ClusterArguments, children: &Children) -> io::Result<
     for attempt in 0..MAX_ATTEMPTS {
         let ports = free_ports(ids.len(), arguments.base_port, &[])?;
         let members = ids.iter().zip(&ports);
-        let members = members.map(|(id, port)| Member { id: *id, address: port.address });
+        let members = members.map(|(id, port)| PlacedNode { id: *id, address: port.address });
         children.keep(Folder::new(arguments)?);
         let mut nodes =
             Nodes::new(members.collect(), witness, arguments.election, children.clone());

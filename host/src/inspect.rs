@@ -39,7 +39,7 @@ pub fn run(arguments: &InspectArguments) -> ExitCode {
 fn inspect(arguments: &InspectArguments) -> Result<ExitCode, String> {
     let InspectArguments { directory: path, entries, json } = arguments;
     if backup::is_file(path) {
-        let report = backup::Report::new(path)?;
+        let report = backup::BackupSummary::new(path)?;
         if *entries {
             return Err("--entries is for a data directory: a backup has no log".to_owned());
         }
@@ -65,7 +65,7 @@ fn show<T: fmt::Display + Serialize>(report: &T, is_json: bool) -> ExitCode {
 ///
 /// # Errors
 /// Why no node could start from it.
-pub fn look(path: &Path, has_entries: bool) -> Result<(Recovered, Report), String> {
+pub fn look(path: &Path, has_entries: bool) -> Result<(Recovered, Inspection), String> {
     let files = ReadOnly::look(path).map_err(|error| explain(&error))?;
     let recovered = Recovered::read(&files).map_err(|error| explain(&error))?;
     let (Some(identity), Some(hard)) = (recovered.identity, recovered.hard) else {
@@ -75,7 +75,7 @@ pub fn look(path: &Path, has_entries: bool) -> Result<(Recovered, Report), Strin
             None => format!("{state}: nothing was ever confirmed in it"),
         });
     };
-    let report = Report::new(path, identity, &hard, &recovered, has_entries);
+    let report = Inspection::new(path, identity, &hard, &recovered, has_entries);
     Ok((recovered, report))
 }
 
@@ -100,7 +100,7 @@ fn explain(error: &DiskError) -> String {
 
 /// The contents of a directory, in display order.
 #[derive(Serialize)]
-pub struct Report {
+pub struct Inspection {
     directory: String,
     id: u32,
     incarnation: String,
@@ -134,11 +134,11 @@ impl From<MemberId> for Candidate {
 struct Named {
     index: u64,
     /// `None` if the entry cannot be decoded.
-    members: Option<Vec<Member>>,
+    members: Option<Vec<ListedMember>>,
 }
 
 #[derive(Serialize)]
-struct Member {
+struct ListedMember {
     id: u32,
     incarnation: String,
     part: String,
@@ -177,7 +177,7 @@ struct Told {
     what: String,
 }
 
-impl Report {
+impl Inspection {
     fn new(
         path: &Path,
         identity: Identity,
@@ -228,7 +228,7 @@ impl Log {
 /// The latest configuration in the log or the snapshot.
 fn configuration(recovered: &Recovered) -> Option<Named> {
     let (index, members) = members(recovered)?;
-    let member = |member: coracle::Member| Member {
+    let member = |member: coracle::Member| ListedMember {
         id: member.member.id.0,
         incarnation: member.member.incarnation.to_string(),
         part: member.part.to_string(),
@@ -255,7 +255,7 @@ fn entries(recovered: &Recovered) -> Vec<Told> {
     told.collect()
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for Inspection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { id, incarnation, cluster, term, log, .. } = self;
         writeln!(f, "directory     {}", self.directory)?;
@@ -312,7 +312,7 @@ impl fmt::Display for Named {
             return writeln!(f, "members       entry {index} names them and is not understood");
         };
         writeln!(f, "members       {}, as entry {index} names them", members.len())?;
-        for Member { id, incarnation, part, address, witness, .. } in members {
+        for ListedMember { id, incarnation, part, address, witness, .. } in members {
             let address = address.as_deref().unwrap_or("no address");
             let witness = if *witness { ", a witness" } else { "" };
             writeln!(f, "{id:>10}  {part}, {address}, incarnation {incarnation}{witness}")?;

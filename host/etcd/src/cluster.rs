@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use tonic::Code;
 
 use crate::error::{Error, NO_LEADER, Result};
-use crate::member::{Member, member_id};
+use crate::member::{EtcdApi, member_id};
 use crate::messages::{
     AlarmRequest, ClusterMember, Empty, HeaderResponse, MemberListRequest, MemberListResponse,
     StatusResponse,
@@ -21,7 +21,7 @@ use crate::messages::{
 /// The version of etcd that is reported. Clients parse it, so it has digits only.
 pub const VERSION: &str = "3.4.0";
 
-impl Member {
+impl EtcdApi {
     /// Works without a majority too, since Patroni replaces its own list with this one.
     pub async fn member_list(&self, request: MemberListRequest) -> Result<MemberListResponse> {
         if request.linearizable {

@@ -24,11 +24,11 @@ use tonic::body::Body;
 use crate::authority::Repaired;
 use crate::cluster::VERSION;
 use crate::error::{self, Error, Result};
-use crate::member::Member;
+use crate::member::EtcdApi;
 use crate::methods::{Call, Format, Method};
 use crate::{grpc, json};
 
-impl Protocol for Member {
+impl Protocol for EtcdApi {
     fn name(&self) -> &'static str {
         "etcd's API"
     }
@@ -95,7 +95,7 @@ fn builder() -> Builder<TokioExecutor> {
 }
 
 async fn answer(
-    member: Arc<Member>,
+    member: Arc<EtcdApi>,
     peer: Arc<Peer>,
     request: Request<Incoming>,
 ) -> std::result::Result<Response<Body>, Infallible> {

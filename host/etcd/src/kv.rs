@@ -7,7 +7,7 @@ use coracle_store::Store;
 use coracle_store::mvcc::{Command, Receipt, Step, View};
 
 use crate::error::{self, Result};
-use crate::member::{Member, random};
+use crate::member::{EtcdApi, random};
 use crate::messages::{
     CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, HeaderResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
@@ -15,7 +15,7 @@ use crate::messages::{
 };
 use crate::transaction::{Program, respond};
 
-impl Member {
+impl EtcdApi {
     pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
         request.check()?;
         let (view, header) = self.view_for(&request).await?;

@@ -7,14 +7,14 @@ use coracle_store::Store;
 use coracle_store::mvcc::{self, Command, MIN_SPAN};
 
 use crate::error::{self, Error, Result};
-use crate::member::{Member, TIMEOUT, random};
+use crate::member::{EtcdApi, TIMEOUT, random};
 use crate::messages::{
     Empty, HeaderResponse, Lease, LeaseGrantRequest, LeaseLeasesResponse, LeaseResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, ResponseHeader,
 };
 use crate::range::positive;
 
-impl Member {
+impl EtcdApi {
     pub async fn grant(&self, request: LeaseGrantRequest) -> Result<LeaseResponse> {
         if request.ttl > MAX_TTL {
             return Err(error::LEASE_TOO_LONG);

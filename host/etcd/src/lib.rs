@@ -30,7 +30,7 @@ use coracle_http::{Batcher, Gateway, Settings};
 use coracle_server::Handle;
 use coracle_store::Store;
 
-use member::Member;
+use member::EtcdApi;
 
 /// What the API needs to know about its member.
 #[derive(Clone, Debug)]
@@ -57,8 +57,8 @@ impl Options {
 /// As for [`Gateway::start`].
 pub fn start(settings: &Settings, member: Handle<Store>, options: Options) -> io::Result<Gateway> {
     let batcher = Batcher::new(&member);
-    let member = Arc::new(Member::new(batcher.handle().clone(), options));
-    let gateway = Gateway::with_protocol(settings, Arc::<Member>::clone(&member))?;
+    let member = Arc::new(EtcdApi::new(batcher.handle().clone(), options));
+    let gateway = Gateway::with_protocol(settings, Arc::<EtcdApi>::clone(&member))?;
     gateway.spawn(batcher.run());
     gateway.spawn(Arc::clone(&member).track_leader());
     gateway.spawn(member.advertise());

@@ -18,7 +18,7 @@ use crate::messages::ResponseHeader;
 use crate::watch::Feed;
 
 /// The state that all connections share.
-pub struct Member {
+pub struct EtcdApi {
     pub handle: Handle<Store>,
     pub options: Options,
     /// `None` until the member's loop runs.
@@ -29,7 +29,7 @@ pub struct Member {
     pub feed: Mutex<Weak<Feed>>,
 }
 
-impl Member {
+impl EtcdApi {
     pub fn new(handle: Handle<Store>, options: Options) -> Self {
         let (views, view) = watch::channel(None);
         handle.watch(move |view| drop(views.send_replace(Some(view.clone()))));

@@ -10,7 +10,7 @@ use tokio::select;
 
 use crate::error::{self, Error, Result};
 use crate::json::Json;
-use crate::member::Member;
+use crate::member::EtcdApi;
 use crate::messages::{AuthenticateRequest, AuthenticateResponse, Empty};
 use crate::watch;
 
@@ -56,7 +56,7 @@ pub enum Streaming {
 /// One call of a method.
 #[derive(Clone)]
 pub struct Call {
-    pub member: Arc<Member>,
+    pub member: Arc<EtcdApi>,
     pub peer: Arc<Peer>,
     pub format: Format,
     /// Whether the client would rather fail than wait at a member without a leader.

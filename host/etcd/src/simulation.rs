@@ -17,7 +17,7 @@ use futures_util::{FutureExt as _, StreamExt as _, stream};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::Options;
-use crate::member::Member;
+use crate::member::EtcdApi;
 use crate::messages::{
     Compare, DeleteRangeRequest, Event, KeyValue, Lease, LeaseGrantRequest, PutRequest,
     RangeRequest, RequestOp, ResponseHeader, TxnRequest, WatchCreateRequest, WatchRequest,
@@ -27,7 +27,7 @@ use crate::messages::{
 struct Api {
     sim: Sim,
     id: u32,
-    member: RefCell<Option<Arc<Member>>>,
+    member: RefCell<Option<Arc<EtcdApi>>>,
     /// Runs the feed of the watches. None of its timers is due within a test.
     runtime: Runtime,
     /// Successful swaps, and events of watches.
@@ -42,17 +42,17 @@ impl Api {
         Rc::new(Self { sim: sim.clone(), id, member: RefCell::default(), runtime, swaps, events })
     }
 
-    fn member(&self) -> Option<Arc<Member>> {
+    fn member(&self) -> Option<Arc<EtcdApi>> {
         let mut member = self.member.borrow_mut();
         if member.as_ref().is_none_or(|it| !it.handle.is_running()) {
             let options = Options::new(String::new(), Duration::from_secs(1));
-            *member = Some(Arc::new(Member::new(self.sim.handle(self.id)?, options)));
+            *member = Some(Arc::new(EtcdApi::new(self.sim.handle(self.id)?, options)));
         }
         member.clone()
     }
 
     /// Runs a call in virtual time. `None` if its process ends first.
-    fn call<T>(&self, member: &Member, call: impl Future<Output = T>) -> Option<T> {
+    fn call<T>(&self, member: &EtcdApi, call: impl Future<Output = T>) -> Option<T> {
         let mut call = pin!(call);
         let mut poll = async || {
             tokio::task::yield_now().await;

@@ -17,7 +17,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::Code;
 
 use crate::error::{Error, Result};
-use crate::member::Member;
+use crate::member::EtcdApi;
 use crate::messages::{Event, KeyValue, WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::range::{key_range, positive};
 pub use feed::Feed;
@@ -26,7 +26,7 @@ use feed::{Delivery, Mailbox, Subscription};
 type Requests = BoxStream<'static, Result<WatchRequest>>;
 
 struct Stream {
-    member: Arc<Member>,
+    member: Arc<EtcdApi>,
     requests: Fuse<Requests>,
     /// Joined with the first watch.
     feed: Option<Arc<Feed>>,
@@ -47,7 +47,10 @@ struct Watch {
 }
 
 /// Serves a stream. It continues after the last request, until the client disconnects.
-pub fn serve(member: Arc<Member>, requests: Requests) -> BoxStream<'static, Result<WatchResponse>> {
+pub fn serve(
+    member: Arc<EtcdApi>,
+    requests: Requests,
+) -> BoxStream<'static, Result<WatchResponse>> {
     let mut timer = interval_at(Instant::now() + PROGRESS_INTERVAL, PROGRESS_INTERVAL);
     timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let state = Stream {

@@ -22,13 +22,13 @@ use crate::batcher::Batcher;
 use crate::budget::{BUFFER_BYTES, Budget, SHORT_BYTES};
 pub use lists::{Entry, Listed};
 pub use locks::{Waiter, lines};
-use member::Member;
+use member::LimitedClient;
 use sessions::{Purpose, Sessions};
 pub use store::{Done, Outcome};
 
 /// The clients that all requests share.
 pub struct Clients {
-    member: Option<Member>,
+    member: Option<LimitedClient>,
     sessions: Arc<Sessions>,
     streams: Budget,
     /// The long values that lists keep until they are sent.
@@ -49,7 +49,7 @@ pub enum RequestError {
 impl Clients {
     pub fn new(backend: Arc<dyn Backend>) -> Arc<Self> {
         Arc::new(Self {
-            member: backend.member().map(Member::new),
+            member: backend.member().map(LimitedClient::new),
             sessions: Sessions::new(backend),
             streams: Budget::new(BUFFER_BYTES, SHORT_BYTES),
             listed: Budget::new(BUFFER_BYTES, SHORT_BYTES),
@@ -62,12 +62,12 @@ impl Clients {
 
     /// The client of the member in this process, whatever its state.
     pub fn local(&self) -> Option<&LocalClient> {
-        self.member.as_ref().map(Member::client)
+        self.member.as_ref().map(LimitedClient::client)
     }
 
     /// The batcher of the member in this process, which the gateway must run.
     pub fn batcher(&self) -> Option<&Batcher> {
-        self.member.as_ref().map(Member::batcher)
+        self.member.as_ref().map(LimitedClient::batcher)
     }
 
     /// The status of the member in this process, if there is one and it is running.
@@ -104,12 +104,12 @@ impl Clients {
     }
 
     /// The member, if it should serve reads now.
-    fn reader(&self) -> Option<&Member> {
+    fn reader(&self) -> Option<&LimitedClient> {
         self.member.as_ref().filter(|member| member.is_connected())
     }
 
     /// The member, if it should serve changes now.
-    fn writer(&self) -> Option<&Member> {
+    fn writer(&self) -> Option<&LimitedClient> {
         self.reader().filter(|_| !self.sessions.is_silent())
     }
 

@@ -81,7 +81,7 @@ pub struct Session {
     progress: Option<Progress>,
     /// The epoch of the last outcome, and of the last answered query.
     pub(crate) heard_in: Epoch,
-    world: Option<Epoch>,
+    query_epoch: Option<Epoch>,
     /// The epoch of the last applied command or answered query.
     epoch: Option<Epoch>,
     /// The operation under way is a command that must not be sent in another epoch.
@@ -141,7 +141,7 @@ impl Session {
             refused_length: None,
             progress: None,
             heard_in: Epoch(0),
-            world: None,
+            query_epoch: None,
             epoch: None,
             bound_to: None,
             is_name_checked: false,
@@ -172,12 +172,12 @@ impl Session {
         let long = self.client.long_command().map(<[u8]>::to_vec);
         let ticket = self.client.ticket(Some(&[])).map(|ticket| (ticket, long));
         let inherited = ticket.or_else(|| self.inherited.clone());
-        let world = self.world;
+        let query_epoch = self.query_epoch;
         let (limits, refusal_limit) = (self.limits, self.refusal_limit);
         let mut new = Self::with_transport(servers, self.link.keys(), self.link.transport.open()?)?;
         new.link.name.clone_from(&self.link.name);
         self.pass_members_to(&mut new.following);
-        Ok(Self { limits, refusal_limit, inherited, world, ..new })
+        Ok(Self { limits, refusal_limit, inherited, query_epoch, ..new })
     }
 
     /// Reads the transport's [clock](Transport::now).
@@ -312,8 +312,13 @@ impl Session {
     }
 
     /// The epoch of the last answered query. Terms and indexes restart in each epoch.
+    pub const fn query_epoch(&self) -> Option<Epoch> {
+        self.query_epoch
+    }
+
+    /// An earlier name of [`query_epoch`](Self::query_epoch).
     pub const fn world(&self) -> Option<Epoch> {
-        self.world
+        self.query_epoch
     }
 
     /// The node that answered last.

@@ -66,7 +66,7 @@ pub struct Offer {
 
 /// A member's message in a transfer. `moved` grows while the leader appends long commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Report {
+pub enum TransferReply {
     /// The upload must wait for its turn.
     Queued { moved: u64 },
     /// The parts before `upto` have arrived. A bitmap of those from `upto` on follows.
@@ -113,7 +113,7 @@ impl Step {
     }
 }
 
-impl Report {
+impl TransferReply {
     pub fn read<'a>(answer: &Answer<'a>) -> Option<(Self, &'a [u8])> {
         let Answer::Peers { first: u8::MAX, total: 0, peers } = *answer else { return None };
         postcard::take_from_bytes(peers).ok()

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::mem;
 use std::time::Duration;
 
-use coracle_store::lock::{Held, Stand};
+use coracle_store::lock::{Held, LockStatus};
 
 use crate::summary::departure;
 use crate::{Deadlines, Definition, Grant, Health, Report, State, View};
@@ -51,7 +51,7 @@ pub struct Agent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The status of the place from the last [`Action::Queue`].
-    Lock(Stand),
+    Lock(LockStatus),
     /// The store was read.
     View(View),
     /// The outcome of the last [`Action::Start`] or [`Action::Stop`].
@@ -153,8 +153,10 @@ impl Agent {
     pub fn handle(&mut self, event: Event, now: Duration) {
         match event {
             Event::Lock(_) if !self.is_queued || self.is_lost => {}
-            Event::Lock(Stand::Held(held)) => self.held = Some(held),
-            Event::Lock(Stand::Lost(_) | Stand::Left) => (self.held, self.is_lost) = (None, true),
+            Event::Lock(LockStatus::Held(held)) => self.held = Some(held),
+            Event::Lock(LockStatus::Lost(_) | LockStatus::Left) => {
+                (self.held, self.is_lost) = (None, true);
+            }
             Event::Lock(_) => {}
             Event::View(view) => self.on_view(view, now),
             Event::Done(outcome) => self.on_done(outcome, now),

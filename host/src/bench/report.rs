@@ -13,7 +13,7 @@ use crate::print::print;
 
 /// A comparison of a cluster with the floor.
 #[derive(Serialize)]
-pub struct Report {
+pub struct Comparison {
     nodes: u8,
     size_bytes: u16,
     inflight: u16,
@@ -92,7 +92,7 @@ struct Figures {
     processor_us_per_command: f64,
 }
 
-impl Report {
+impl Comparison {
     /// Builds the report.
     pub fn new(
         arguments: &BenchArguments,
@@ -236,7 +236,7 @@ impl DurableFloor {
 ///
 /// # Errors
 /// If the output fails.
-pub fn print_json(reports: &[Report]) -> io::Result<()> {
+pub fn print_json(reports: &[Comparison]) -> io::Result<()> {
     match reports {
         [only] if only.durable.is_none() => print(&serde_json::to_string(only)?),
         all => print(&serde_json::to_string(all)?),
@@ -247,7 +247,7 @@ pub fn print_json(reports: &[Report]) -> io::Result<()> {
 ///
 /// # Errors
 /// If the output fails.
-pub fn print_tables(reports: &[Report]) -> io::Result<()> {
+pub fn print_tables(reports: &[Comparison]) -> io::Result<()> {
     if reports.iter().all(|report| report.durable.is_none()) {
         return Ok(());
     }
@@ -256,18 +256,18 @@ pub fn print_tables(reports: &[Report]) -> io::Result<()> {
         &"| in flight | leader syncs/command | all syncs/command | leader datagrams/command | leader bytes/command | requests repeated |",
     )?;
     print(&"|---:|---:|---:|---:|---:|---:|")?;
-    reports.iter().try_for_each(Report::print_counts)?;
+    reports.iter().try_for_each(Comparison::print_counts)?;
     print(&"")?;
     print(
         &"| in flight | rate / loop's rate | p50 / loop's p50 | p50 above the floor's / loop's p50 | rate / floor's rate | p50 / floor's p50 |",
     )?;
     print(&"|---:|---:|---:|---:|---:|---:|")?;
-    reports.iter().try_for_each(Report::print_ratios)?;
+    reports.iter().try_for_each(Comparison::print_ratios)?;
     print_durable_floor(reports)
 }
 
 /// Prints the table of the durable floor, if that was measured.
-fn print_durable_floor(reports: &[Report]) -> io::Result<()> {
+fn print_durable_floor(reports: &[Comparison]) -> io::Result<()> {
     let rows = reports.iter().filter_map(|it| Some((it.inflight, it.durable_floor.as_ref()?)));
     for (place, (inflight, it)) in rows.enumerate() {
         if place == 0 {

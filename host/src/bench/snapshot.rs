@@ -25,7 +25,7 @@ use crate::print::print;
 
 /// Command performance with and without a snapshot transfer.
 #[derive(Serialize)]
-struct Report {
+struct SnapshotFigures {
     nodes: u8,
     size_bytes: u16,
     inflight: u16,
@@ -197,9 +197,9 @@ impl<'a> Bench<'a> {
         line
     }
 
-    fn report(&self) -> Report {
+    fn report(&self) -> SnapshotFigures {
         let (idle, sending) = (self.idle.figures(), self.sending.figures());
-        Report {
+        SnapshotFigures {
             nodes: self.arguments.nodes,
             size_bytes: self.arguments.size,
             inflight: self.arguments.inflight.unwrap_or(1),
@@ -240,7 +240,7 @@ impl Sum {
     }
 }
 
-impl Report {
+impl SnapshotFigures {
     fn print(&self, is_json: bool) -> io::Result<()> {
         if is_json {
             return print(&serde_json::to_string(self)?);

@@ -21,7 +21,7 @@ pub struct Plan {
 
 /// What the operator has asked for.
 #[derive(Clone, Copy)]
-pub struct Wish {
+pub struct Intent {
     pub id: Option<NodeId>,
     pub replaces: Option<NodeId>,
 }
@@ -32,7 +32,7 @@ pub fn identity(board: &Status) -> Option<MemberId> {
     Some(MemberId { id, incarnation: Incarnation(board.get("incarnation")?.parse().ok()?) })
 }
 
-pub fn make(list: &MemberList, board: &Status, wish: Wish) -> Result<Plan, String> {
+pub fn make(list: &MemberList, board: &Status, wish: Intent) -> Result<Plan, String> {
     let own = identity(board);
     let listed = own.filter(|own| list.find(*own).is_some());
     let others: Vec<&Member> = list.members.iter().filter(|it| Some(it.member) != own).collect();

@@ -11,7 +11,7 @@ use coracle_server::address::look_up_servers;
 use coracle_server::{Failure, Session};
 use rustix::termios::{self, LocalModes, OptionalActions};
 
-use super::plan::{self, Plan, Wish};
+use super::plan::{self, Intent, Plan};
 use super::port::{Port, Status};
 use super::{Device, Stopped, keys_line};
 use crate::config_file::options::NodeOption;
@@ -76,7 +76,7 @@ pub fn run(arguments: &SetupArguments) -> Result<String, Stopped> {
     check(&board, arguments, keys.is_some())?;
     commands.push(keys.unwrap_or_else(|| "keys plain".to_owned()));
 
-    let wish = Wish {
+    let wish = Intent {
         id: arguments.id.map(|id| NodeId(id.get())),
         replaces: arguments.replace.map(NodeId),
     };
@@ -179,7 +179,7 @@ fn or_configured<T>(
 fn survey(
     servers: &[Server<SocketAddr>],
     board: &Status,
-    wish: Wish,
+    wish: Intent,
 ) -> Result<(Plan, Session), String> {
     let mut session = key::session(servers).map_err(|error| error.to_string())?;
     session.limit(REQUEST_LIMIT);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use coracle_machines::store::{LeaseId, Life};
-use coracle_store::{Is, Version};
+use coracle_store::{Precondition, Version};
 
 use crate::servers::ServersArguments;
 use crate::timing::Span;
@@ -116,10 +116,11 @@ pub struct WatchArguments {
 
 impl ChangeArguments {
     /// The condition on this key, if one was given.
-    pub fn condition_of(&self, key: &[u8]) -> Option<(Vec<u8>, Is)> {
-        let value = || self.if_value.as_ref().map(|value| Is::Value(value.as_bytes().to_vec()));
-        let is_absent = self.if_absent.then_some(Is::Absent);
-        let is = is_absent.or(self.if_version.map(Is::from)).or_else(value)?;
+    pub fn condition_of(&self, key: &[u8]) -> Option<(Vec<u8>, Precondition)> {
+        let value =
+            || self.if_value.as_ref().map(|value| Precondition::Value(value.as_bytes().to_vec()));
+        let is_absent = self.if_absent.then_some(Precondition::Absent);
+        let is = is_absent.or(self.if_version.map(Precondition::from)).or_else(value)?;
         Some((key.to_vec(), is))
     }
 

@@ -4,7 +4,7 @@ use std::io::BufRead;
 
 use coracle_machines::store::{LeaseId, Life, MAX_OPERATIONS, MAX_PIECE_BYTES};
 use coracle_store::json::Unmet;
-use coracle_store::{Change, Client, Do, Is, StoreError, Version};
+use coracle_store::{Change, Client, Mutation, Precondition, StoreError, Version};
 
 use super::arguments::{parse_life, span};
 use super::error::ClientError;
@@ -25,7 +25,7 @@ pub struct Transaction {
 
 impl Transaction {
     /// A single operation with an optional condition.
-    pub fn one(condition: Option<(Vec<u8>, Is)>, operation: Do) -> Self {
+    pub fn one(condition: Option<(Vec<u8>, Precondition)>, operation: Mutation) -> Self {
         let conditions = condition.into_iter().collect();
         Self { change: Change { conditions, operations: vec![operation] }, lines: Vec::new() }
     }
@@ -103,8 +103,9 @@ impl Transaction {
             self.lines.push(number);
         } else {
             let operation = operation(verb, rest)?;
-            if let Do::Set { key, .. } | Do::Delete { key } | Do::DeletePrefix { prefix: key } =
-                &operation
+            if let Mutation::Set { key, .. }
+            | Mutation::Delete { key }
+            | Mutation::DeletePrefix { prefix: key } = &operation
             {
                 check_owner(key)?;
             }
@@ -122,11 +123,11 @@ fn check_owner(key: &[u8]) -> Result<(), String> {
     Err("keys that begin with a zero byte are reserved: choose another key".to_owned())
 }
 
-fn condition(verb: &str, rest: &str) -> Result<Option<(Vec<u8>, Is)>, LineError> {
+fn condition(verb: &str, rest: &str) -> Result<Option<(Vec<u8>, Precondition)>, LineError> {
     let alone = |form| checked_key(&only_word(rest, form)?, form);
     let (key, is) = match verb {
-        "if-absent" => (alone("if-absent KEY")?, Is::Absent),
-        "if-present" => (alone("if-present KEY")?, Is::Present),
+        "if-absent" => (alone("if-absent KEY")?, Precondition::Absent),
+        "if-present" => (alone("if-present KEY")?, Precondition::Present),
         "if-version" => {
             let form = "if-version KEY VERSION";
             let (key, version) = split_word(rest).map_err(LineError::OpenQuote)?;
@@ -137,14 +138,14 @@ fn condition(verb: &str, rest: &str) -> Result<Option<(Vec<u8>, Is)>, LineError>
             let form = "if-value KEY VALUE";
             let (key, value) = split_pair(rest, form)?;
             check_value(value.as_bytes())?;
-            (checked_key(&key, form)?, Is::Value(value.into_bytes()))
+            (checked_key(&key, form)?, Precondition::Value(value.into_bytes()))
         }
         _ => return Ok(None),
     };
     Ok(Some((key.into_bytes(), is)))
 }
 
-fn operation(verb: &str, rest: &str) -> Result<Do, String> {
+fn operation(verb: &str, rest: &str) -> Result<Mutation, String> {
     let said = |error: LineError| error.to_string();
     match verb {
         "set" | "put" => {
@@ -152,12 +153,12 @@ fn operation(verb: &str, rest: &str) -> Result<Do, String> {
             let (key, value) = split_set(rest).map_err(said)?;
             check_value(value.as_bytes()).map_err(said)?;
             let key = checked_key(&key, "set KEY VALUE").map_err(said)?.into_bytes();
-            Ok(Do::Set { key, value: value.into_bytes(), life })
+            Ok(Mutation::Set { key, value: value.into_bytes(), life })
         }
         "del" => {
             let key = only_word(rest, "del KEY").map_err(said)?;
             let key = checked_key(&key, "del KEY").map_err(said)?.into_bytes();
-            Ok(Do::Delete { key })
+            Ok(Mutation::Delete { key })
         }
         "del-prefix" => {
             // Only a pair of quotes means the empty prefix, which deletes every key.
@@ -166,7 +167,7 @@ fn operation(verb: &str, rest: &str) -> Result<Do, String> {
                 _ => only_word(rest, "del-prefix PREFIX").map_err(said)?,
             };
             let prefix = checked_prefix(&prefix).map_err(said)?;
-            Ok(Do::DeletePrefix { prefix: prefix.into_bytes() })
+            Ok(Mutation::DeletePrefix { prefix: prefix.into_bytes() })
         }
         _ => Err(format!(
             "{}; use if-absent KEY, if-present KEY, if-version KEY VERSION, if-value KEY VALUE, \
@@ -206,15 +207,15 @@ fn life(mut rest: &str) -> Result<(Life, &str), String> {
 }
 
 /// Formats an operation as it is typed, with only the length of a long value.
-fn describe_operation(operation: &Do) -> String {
+fn describe_operation(operation: &Mutation) -> String {
     match operation {
-        Do::Set { key, value, .. } if value.len() > MAX_PIECE_BYTES => {
+        Mutation::Set { key, value, .. } if value.len() > MAX_PIECE_BYTES => {
             format!("set {} ({} bytes)", printable(key), value.len())
         }
-        Do::Set { key, value, .. } => format!("set {} {}", printable(key), printable(value)),
-        Do::Delete { key } => format!("del {}", printable(key)),
-        Do::DeletePrefix { prefix } if prefix.is_empty() => "del-prefix ''".to_owned(),
-        Do::DeletePrefix { prefix } => format!("del-prefix {}", printable(prefix)),
+        Mutation::Set { key, value, .. } => format!("set {} {}", printable(key), printable(value)),
+        Mutation::Delete { key } => format!("del {}", printable(key)),
+        Mutation::DeletePrefix { prefix } if prefix.is_empty() => "del-prefix ''".to_owned(),
+        Mutation::DeletePrefix { prefix } => format!("del-prefix {}", printable(prefix)),
         _ => "an unknown operation".to_owned(),
     }
 }
@@ -239,20 +240,20 @@ mod tests {
         let Transaction { change, lines } = read(text).unwrap();
         assert_eq!(lines, [2, 4, 5]);
         let conditions = [
-            (b"lock".to_vec(), Is::Absent),
-            (b"a key".to_vec(), Is::Version(7)),
-            (b"mode".to_vec(), Is::Value(b"on".to_vec())),
+            (b"lock".to_vec(), Precondition::Absent),
+            (b"a key".to_vec(), Precondition::Version(7)),
+            (b"mode".to_vec(), Precondition::Value(b"on".to_vec())),
         ];
         assert_eq!(change.conditions, conditions);
         let set = |key: &[u8], value: &[u8], life| {
             let (key, value) = (key.to_vec(), value.to_vec());
-            Do::Set { key, value, life }
+            Mutation::Set { key, value, life }
         };
         let operations = [
             set(b"lock", b"me too", Life::Span(30_000)),
             set(b"a", b"b", Life::Lease(LeaseId(9))),
             set(b"--ttl", b"3", Life::Forever),
-            Do::Delete { key: b"old".to_vec() },
+            Mutation::Delete { key: b"old".to_vec() },
         ];
         assert_eq!(change.operations, operations);
     }
@@ -265,7 +266,7 @@ mod tests {
             ("set k ls --all", "ls --all", Life::Forever),
             ("set --ttl=1m30s -- k v", "v", Life::Span(90_000)),
         ] {
-            let expected = Do::Set { key: b"k".to_vec(), value: value.into(), life };
+            let expected = Mutation::Set { key: b"k".to_vec(), value: value.into(), life };
             assert_eq!(read(line).unwrap().change.operations, [expected], "{line}");
         }
     }

@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::process::{Command, ExitCode, Stdio};
 
 use coracle::Epoch;
-use coracle_store::{Client, Content, Event, StoreError, Version, What, json};
+use coracle_store::{Client, Content, Event, EventKind, StoreError, Version, json};
 
 use super::ClientArguments;
 use super::error::ClientError;
@@ -95,10 +95,10 @@ fn line(event: &Event, is_json: bool, epoch: Epoch) -> String {
     }
     let key = printable(key);
     match what {
-        What::Set(Content::Whole(value)) => format!("{version}: {key} = {}", printable(value)),
-        What::Set(Content::Long(length)) => format!("{version}: {key}: {length} bytes"),
-        What::Deleted => format!("{version}: {key} was deleted"),
-        What::Ended => format!("{version}: {key} has expired"),
+        EventKind::Set(Content::Whole(value)) => format!("{version}: {key} = {}", printable(value)),
+        EventKind::Set(Content::Long(length)) => format!("{version}: {key}: {length} bytes"),
+        EventKind::Deleted => format!("{version}: {key} was deleted"),
+        EventKind::Ended => format!("{version}: {key} has expired"),
         _ => format!("{version}: {key} has changed"),
     }
 }
@@ -107,8 +107,8 @@ fn line(event: &Event, is_json: bool, epoch: Epoch) -> String {
 ///
 /// # Errors
 /// If the value is gone. The command could not tell that from an empty value.
-fn value_of(what: &What, version: u64) -> Result<Option<&[u8]>, ClientError> {
-    let What::Set(content) = what else { return Ok(None) };
+fn value_of(what: &EventKind, version: u64) -> Result<Option<&[u8]>, ClientError> {
+    let EventKind::Set(content) = what else { return Ok(None) };
     let gone = || {
         ClientError::Gone(format!(
             "the value of version {version} was replaced before it could be read; `coracle client list` shows \
@@ -153,9 +153,12 @@ mod tests {
 
     #[test]
     fn a_forgotten_value_ends_the_watch_and_an_empty_one_does_not() {
-        let gone = value_of(&What::Set(Content::Long(20_000)), 7).unwrap_err();
+        let gone = value_of(&EventKind::Set(Content::Long(20_000)), 7).unwrap_err();
         assert_eq!(gone.status(), ExitCode::from(6), "{gone}");
-        assert_eq!(value_of(&What::Set(Content::Whole(Vec::new())), 7).unwrap(), Some(&[][..]));
-        assert_eq!(value_of(&What::Deleted, 7).unwrap(), None);
+        assert_eq!(
+            value_of(&EventKind::Set(Content::Whole(Vec::new())), 7).unwrap(),
+            Some(&[][..])
+        );
+        assert_eq!(value_of(&EventKind::Deleted, 7).unwrap(), None);
     }
 }

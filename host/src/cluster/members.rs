@@ -10,7 +10,7 @@ use coracle_server::limits::MAX_NODES;
 
 use super::actions::refused;
 use super::lead::Leadership;
-use super::nodes::{Member, StartError};
+use super::nodes::{PlacedNode, StartError};
 use super::{Cluster, MAX_ATTEMPTS, NodeRef, POLL_INTERVAL};
 use crate::key;
 use crate::member::{self, Newcomer, WHEN_IT_HAS_THE_LOG};
@@ -71,7 +71,7 @@ impl Cluster {
 
     /// Re-adds a restarted learner that stored nothing. A failure here shows in its later status.
     pub(super) fn rejoin(&mut self, place: usize) {
-        let Member { id, address } = self.nodes.members()[place];
+        let PlacedNode { id, address } = self.nodes.members()[place];
         let newcomer = match Newcomer::meet_at(address, ANSWER_LIMIT) {
             Ok(newcomer) => newcomer,
             Err(why) => return log::warn!("node {id} was not added: {why}"),
@@ -94,7 +94,7 @@ impl Cluster {
         for _ in 0..MAX_ATTEMPTS {
             let ports = free_ports(1, self.base_port, &taken).map_err(refused)?;
             let address = ports.first().ok_or_else(|| refused("there is no free port"))?.address;
-            let place = self.nodes.add(Member { id, address });
+            let place = self.nodes.add(PlacedNode { id, address });
             let Err(why) = self.nodes.start(place) else {
                 self.last = id;
                 return Ok((id, address));

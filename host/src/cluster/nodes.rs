@@ -18,7 +18,7 @@ use crate::timing::SpanRange;
 
 /// A member of the cluster, with its address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct PlacedNode {
     /// Its id.
     pub id: NodeId,
     /// Its address.
@@ -28,7 +28,7 @@ pub struct Member {
 /// The node processes. They stop when this is dropped or this process dies, since a node exits when
 /// its standard input closes.
 pub struct Nodes {
-    members: Vec<Member>,
+    members: Vec<PlacedNode>,
     /// The founding members.
     founders: Vec<NodeId>,
     /// The witness, if there is one.
@@ -73,7 +73,7 @@ pub enum OrderFailure {
 impl Nodes {
     /// Registers these members without starting them.
     pub fn new(
-        members: Vec<Member>,
+        members: Vec<PlacedNode>,
         witness: Option<NodeId>,
         election: Option<SpanRange>,
         children: Children,
@@ -84,7 +84,7 @@ impl Nodes {
     }
 
     /// All members, running or not.
-    pub fn members(&self) -> &[Member] {
+    pub fn members(&self) -> &[PlacedNode] {
         &self.members
     }
 
@@ -99,7 +99,7 @@ impl Nodes {
     }
 
     /// Registers a node that will wait to be added, without starting it. Returns its position.
-    pub fn add(&mut self, member: Member) -> usize {
+    pub fn add(&mut self, member: PlacedNode) -> usize {
         self.members.push(member);
         self.waiting.push(member.id);
         self.links.push(None);
@@ -171,12 +171,12 @@ impl Nodes {
         Ok(())
     }
 
-    fn arguments(&self, Member { id, address }: Member) -> Vec<String> {
+    fn arguments(&self, PlacedNode { id, address }: PlacedNode) -> Vec<String> {
         let own = [("--id", id.to_string()), ("--listen", address.to_string())];
         let folder = self.children.folder_of(id).map(|folder| ("--data-dir", folder));
         // A node without stored data must present the id list that it first started with.
         let forgets = folder.is_none() && self.founders.contains(&id);
-        let is_peer = |other: &&Member| !forgets || self.founders.contains(&other.id);
+        let is_peer = |other: &&PlacedNode| !forgets || self.founders.contains(&other.id);
         let others = self.members.iter().filter(|other| other.id != id).filter(is_peer);
         let others = others.map(|other| ("--peer", format!("{}={}", other.id, other.address)));
         let election = self.election.map(|it| ("--election", format!("{}..{}", it.min, it.max)));

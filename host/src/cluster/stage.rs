@@ -9,7 +9,7 @@ use coracle_server::Session;
 
 use super::children::Children;
 use super::network::Network;
-use super::nodes::Member;
+use super::nodes::PlacedNode;
 use crate::key;
 
 /// The displayed state, and the handler of browser commands.
@@ -27,7 +27,7 @@ pub type Prompt = Box<dyn Fn(&str) -> Result<String, String> + Send + Sync>;
 
 #[derive(Default)]
 struct Shown {
-    members: Vec<Member>,
+    members: Vec<PlacedNode>,
     paused: Vec<NodeId>,
     groups: Vec<Vec<NodeId>>,
     weather: Vec<String>,
@@ -41,7 +41,7 @@ impl Stage {
     }
 
     /// Publishes the current nodes and network.
-    pub fn show(&self, members: &[Member], paused: &[NodeId], network: &Network) {
+    pub fn show(&self, members: &[PlacedNode], paused: &[NodeId], network: &Network) {
         *self.shown() = Shown {
             members: members.to_vec(),
             paused: paused.to_vec(),
@@ -63,7 +63,7 @@ impl Stage {
 
 impl Backend for Stage {
     fn session(&self) -> io::Result<Session> {
-        let server = |node: &Member| Server { address: node.address, id: Some(node.id) };
+        let server = |node: &PlacedNode| Server { address: node.address, id: Some(node.id) };
         let servers: Vec<_> = self.shown().members.iter().map(server).collect();
         key::session(&servers)
     }
@@ -72,7 +72,7 @@ impl Backend for Stage {
         let children = &self.0.children;
         children.keep_reporting();
         let shown = self.shown();
-        let actor = |node: &Member| {
+        let actor = |node: &PlacedNode| {
             let process = children.process(node.id);
             let fate = match process {
                 None => Fate::Ended,

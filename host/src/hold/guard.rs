@@ -99,7 +99,7 @@ pub struct Deadline {
 
 /// An event in the life of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Report {
+pub enum TaskEvent {
     /// `--on-gain` has failed, so the command is not run.
     Failed,
     /// The deadline has passed, so the command is asked to stop.
@@ -137,7 +137,7 @@ impl Guarded {
         deadline: Deadline,
         environment: &Environment<'_>,
         marker: Option<&Marker>,
-    ) -> io::Result<(Self, Receiver<Report>)> {
+    ) -> io::Result<(Self, Receiver<TaskEvent>)> {
         let (far_orders, orders) = io::pipe()?;
         let (mut reports, far_reports) = io::pipe()?;
         let needs_cgroup = task.reach == Reach::Command && !task.command.is_empty();
@@ -170,7 +170,8 @@ impl Guarded {
             cgroup.iter().for_each(Cgroup::kill);
             let is_gone = reader.join().unwrap_or(false);
             cgroup.iter().for_each(Cgroup::remove);
-            let _told = tell_end.send(Report::Ended(status.filter(|_| is_gone).map(super::code)));
+            let _told =
+                tell_end.send(TaskEvent::Ended(status.filter(|_| is_gone).map(super::code)));
         })?;
         Ok((guarded, told))
     }
@@ -305,14 +306,14 @@ const RETRYING: u8 = b'r';
 const UNCLEAN: u8 = b'u';
 /// The reaper has no descendant left.
 const GONE: u8 = b'g';
-const REPORTS: [(u8, Report); 7] = [
-    (FAILED, Report::Failed),
-    (LATE, Report::Late),
-    (ORPHANS, Report::Orphans),
-    (KILLED, Report::Killed),
-    (SURVIVORS, Report::Survivors),
-    (RETRYING, Report::Retrying),
-    (UNCLEAN, Report::Unclean),
+const REPORTS: [(u8, TaskEvent); 7] = [
+    (FAILED, TaskEvent::Failed),
+    (LATE, TaskEvent::Late),
+    (ORPHANS, TaskEvent::Orphans),
+    (KILLED, TaskEvent::Killed),
+    (SURVIVORS, TaskEvent::Survivors),
+    (RETRYING, TaskEvent::Retrying),
+    (UNCLEAN, TaskEvent::Unclean),
 ];
 /// How long a warning waits for room.
 const WARN_MILLISECONDS: u8 = 100;

@@ -14,12 +14,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle_store::Client;
-use coracle_store::lock::{Held, Place, Stand, Why, now};
+use coracle_store::lock::{Held, LockStatus, LossReason, Place, now};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 use signal_hook::iterator::Signals;
 
 use super::claim::{self, Claim};
-use super::guard::{self, Account, Cleanup, Deadline, Guarded, Marker, Reach, Report, TOKEN, Task};
+use super::guard::{
+    self, Account, Cleanup, Deadline, Guarded, Marker, Reach, TOKEN, Task, TaskEvent,
+};
 use super::pulse::Pulse;
 use super::{HoldArguments, program};
 use crate::commands::printable;
@@ -208,38 +210,38 @@ impl<'a> Hold<'a> {
         place: &Place,
         held: &Held,
         guarded: &Guarded,
-        reports: &Receiver<Report>,
+        reports: &Receiver<TaskEvent>,
     ) -> (Option<u8>, Course) {
         let mut course = Course::default();
         loop {
             let mut loss = match place.next(LOOK) {
-                Some(Stand::Held(held)) if !course.is_lost && !course.is_killed => {
+                Some(LockStatus::Held(held)) if !course.is_lost && !course.is_killed => {
                     guarded.renew(deadline(&held));
                     self.claim(&held);
                     None
                 }
-                Some(Stand::Lost(why)) => Some(lost(why)),
-                Some(Stand::Left) => Some(HUNG),
+                Some(LockStatus::Lost(why)) => Some(lost(why)),
+                Some(LockStatus::Left) => Some(HUNG),
                 _ => None,
             };
             let mut ended = None;
             for report in reports.try_iter() {
                 match report {
-                    Report::Failed => {
+                    TaskEvent::Failed => {
                         course.is_skipped = true;
                         self.say("the command of --on-gain has failed");
                     }
-                    Report::Late => loss = loss.or(Some(lost(Why::Silence))),
-                    Report::Orphans => self.say(ORPHANS),
-                    Report::Killed => {
+                    TaskEvent::Late => loss = loss.or(Some(lost(LossReason::Silence))),
+                    TaskEvent::Orphans => self.say(ORPHANS),
+                    TaskEvent::Killed => {
                         course.is_killed = true;
                         self.give_back(held);
                     }
-                    Report::Survivors => self.say(SURVIVORS),
-                    Report::Retrying if course.is_lost => self.say("retrying --on-loss"),
-                    Report::Retrying => self.say("keeping the lock, and retrying --on-loss"),
-                    Report::Unclean => course.is_unclean = true,
-                    Report::Ended(status) => ended = Some(status),
+                    TaskEvent::Survivors => self.say(SURVIVORS),
+                    TaskEvent::Retrying if course.is_lost => self.say("retrying --on-loss"),
+                    TaskEvent::Retrying => self.say("keeping the lock, and retrying --on-loss"),
+                    TaskEvent::Unclean => course.is_unclean = true,
+                    TaskEvent::Ended(status) => ended = Some(status),
                 }
             }
             if let Some(why) = loss
@@ -410,11 +412,11 @@ fn deadline(held: &Held) -> Deadline {
     Deadline { stop: held.at(STOP_PERCENT), kill: held.at(KILL_PERCENT) }
 }
 
-const fn lost(why: Why) -> &'static str {
+const fn lost(why: LossReason) -> &'static str {
     match why {
-        Why::Silence => "no renewal was answered in time",
-        Why::Ended => "the cluster has ended the lease",
-        Why::FormedAnew => "the cluster was formed anew, and knows nothing of it",
+        LossReason::Silence => "no renewal was answered in time",
+        LossReason::Ended => "the cluster has ended the lease",
+        LossReason::FormedAnew => "the cluster was formed anew, and knows nothing of it",
     }
 }
 

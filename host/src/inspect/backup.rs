@@ -36,7 +36,7 @@ pub fn load(path: &Path) -> Result<(Backup, Store), String> {
 
 /// The description of a verified backup.
 #[derive(Serialize)]
-pub struct Report {
+pub struct BackupSummary {
     backup: String,
     bytes: usize,
     /// Seconds since 1970.
@@ -50,7 +50,7 @@ pub struct Report {
     store_bytes: u64,
 }
 
-impl Report {
+impl BackupSummary {
     /// Verifies the backup at `path`.
     ///
     /// # Errors
@@ -70,7 +70,7 @@ impl Report {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for BackupSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { backup, bytes, created, epoch, level, version, keys, store_bytes } = self;
         writeln!(f, "backup        {backup}, {bytes} bytes, its checksum is right")?;

@@ -16,7 +16,7 @@ use std::time::Duration;
 use coracle_server::Session;
 use coracle_server::address::{any_address, server};
 use coracle_store::Client;
-use coracle_store::lock::{Place, Stand, Wish};
+use coracle_store::lock::{LockOptions, LockStatus, Place};
 
 const SPAN: Duration = Duration::from_secs(5);
 const STEP: Duration = Duration::from_secs(1);
@@ -27,17 +27,17 @@ fn main() -> Result<(), Box<dyn Error>> {
     let servers =
         words.map(|word| any_address(&word).map(server)).collect::<Result<Vec<_>, _>>()?;
     let mut client = Client::new(Session::new(&servers)?);
-    let wish = Wish::new().who(&*name).span(SPAN);
+    let wish = LockOptions::new().who(&*name).span(SPAN);
     loop {
         let place = client.stand_in_line("leader", &wish)?;
         while let Some(stand) = place.next(Duration::MAX) {
             match stand {
-                Stand::Held(held) => {
+                LockStatus::Held(held) => {
                     work(&name, &place, held.token);
                     break;
                 }
-                Stand::Waiting { .. } => println!("{name} waits"),
-                Stand::Closed { longest } => println!("{name} waits for {longest:.0?}"),
+                LockStatus::Waiting { .. } => println!("{name} waits"),
+                LockStatus::Closed { longest } => println!("{name} waits for {longest:.0?}"),
                 other => println!("{name}: {other:?}"),
             }
         }

@@ -28,15 +28,15 @@ use progress::Progress;
 use uploads::{SHORT_COMMAND_BYTES, Split};
 
 pub(crate) use change::milliseconds;
-pub use change::{Change, Do, Is};
+pub use change::{Change, Mutation, Precondition};
 pub use clock::Until;
 pub use error::StoreError;
 pub(crate) use lease::counted_on;
-pub use lease::{Lease, LeaseKeeper};
+pub use lease::{LeaseGuard, LeaseKeeper};
 pub use list::{Content, Item, Listing, Page};
 pub use usage::Usage;
 pub use value::Found;
-pub use watch::{Event, Watch, What};
+pub use watch::{Event, EventKind, Watch};
 
 /// A blocking client of the store, which runs one operation at a time.
 ///
@@ -221,7 +221,7 @@ impl Client {
 
     /// The epoch that the caller's indexes belong to. It changes only with an error that says so.
     fn known_epoch(&self) -> Option<Epoch> {
-        self.session.world().or(self.epoch())
+        self.session.query_epoch().or(self.epoch())
     }
 
     /// Like `known_epoch`, but asks the cluster if necessary.
@@ -334,11 +334,11 @@ pub(crate) fn read_bytes<T>(
     query: &impl Serialize,
     take: impl Fn(&[u8]) -> Option<T>,
 ) -> Result<T, StoreError> {
-    let world = session.world();
+    let world = session.query_epoch();
     match session.ask(query, take) {
         Ok(answer) => answer.ok_or(StoreError::OldMember),
         // A failed query changes the epoch only if the old one has ended.
-        Err(_) if session.world() != world => Err(StoreError::FormedAnew),
+        Err(_) if session.query_epoch() != world => Err(StoreError::FormedAnew),
         Err(failure) => Err(failure.into()),
     }
 }

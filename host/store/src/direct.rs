@@ -21,7 +21,8 @@ use serde::Serialize;
 
 use crate::client::{counted_on, encode, milliseconds};
 use crate::{
-    Applied, Change, Content, Do, Event, Found, Is, Item, StoreError, What, lease_id, lease_index,
+    Applied, Change, Content, Event, EventKind, Found, Item, Mutation, Precondition, StoreError,
+    lease_id, lease_index,
 };
 
 pub use crate::machine::{Changes, Recorded, Stored};
@@ -32,8 +33,11 @@ pub use crate::machine::{Changes, Recorded, Stored};
 /// [`StoreError::OtherEpoch`] if they name several.
 pub fn named_epoch(change: &Change) -> Result<Option<Epoch>, StoreError> {
     let mut named = change.conditions.iter().filter_map(|(_, is)| match is {
-        Is::VersionIn(_, epoch) => Some(*epoch),
-        Is::Absent | Is::Present | Is::Version(_) | Is::Value(_) => None,
+        Precondition::VersionIn(_, epoch) => Some(*epoch),
+        Precondition::Absent
+        | Precondition::Present
+        | Precondition::Version(_)
+        | Precondition::Value(_) => None,
     });
     let first = named.next();
     if named.all(|epoch| Some(epoch) == first) { Ok(first) } else { Err(StoreError::OtherEpoch) }
@@ -64,7 +68,7 @@ pub fn encode_set(
     key: &[u8],
     value: &[u8],
     life: Life,
-    conditions: &[(Vec<u8>, Is)],
+    conditions: &[(Vec<u8>, Precondition)],
     epoch: Option<Epoch>,
 ) -> Result<Vec<u8>, StoreError> {
     encode_parts(&self::conditions(conditions), &[set(key, value, life, epoch)])
@@ -161,9 +165,9 @@ impl Recorded {
     #[must_use]
     pub fn to_event(&self) -> Event {
         let what = match &self.value {
-            Some(value) => What::Set(Content::Whole(value.to_vec())),
-            None if self.has_expired => What::Ended,
-            None => What::Deleted,
+            Some(value) => EventKind::Set(Content::Whole(value.to_vec())),
+            None if self.has_expired => EventKind::Ended,
+            None => EventKind::Deleted,
         };
         Event { version: self.version, key: self.key.to_vec(), what, place: self.place }
     }
@@ -177,13 +181,15 @@ pub(crate) const fn named(life: Life, epoch: Option<Epoch>) -> Life {
     }
 }
 
-pub(crate) fn conditions(conditions: &[(Vec<u8>, Is)]) -> Vec<Condition<'_>> {
+pub(crate) fn conditions(conditions: &[(Vec<u8>, Precondition)]) -> Vec<Condition<'_>> {
     let converted = conditions.iter().map(|(key, is)| {
         let is = match is {
-            Is::Absent => Expected::Absent,
-            Is::Present => Expected::Present,
-            Is::Version(version) | Is::VersionIn(version, _) => Expected::Version(*version),
-            Is::Value(value) => Expected::Value(value),
+            Precondition::Absent => Expected::Absent,
+            Precondition::Present => Expected::Present,
+            Precondition::Version(version) | Precondition::VersionIn(version, _) => {
+                Expected::Version(*version)
+            }
+            Precondition::Value(value) => Expected::Value(value),
         };
         Condition { key, is }
     });
@@ -192,9 +198,9 @@ pub(crate) fn conditions(conditions: &[(Vec<u8>, Is)]) -> Vec<Condition<'_>> {
 
 pub(crate) fn operations(change: &Change, epoch: Option<Epoch>) -> Vec<Operation<'_>> {
     let converted = change.operations.iter().map(|operation| match operation {
-        Do::Set { key, value, life } => set(key, value, *life, epoch),
-        Do::Delete { key } => Operation::Delete { key },
-        Do::DeletePrefix { prefix } => Operation::DeletePrefix { prefix },
+        Mutation::Set { key, value, life } => set(key, value, *life, epoch),
+        Mutation::Delete { key } => Operation::Delete { key },
+        Mutation::DeletePrefix { prefix } => Operation::DeletePrefix { prefix },
     });
     converted.collect()
 }

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use crate::client::ask;
 use crate::direct::Stored;
-use crate::{Applied, Content, Event, Item, Version, What};
+use crate::{Applied, Content, Event, EventKind, Item, Version};
 
 /// Inserts bytes as text under `name`, or in hexadecimal under `name_hex` if they are not UTF-8.
 pub fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
@@ -92,7 +92,7 @@ pub fn event(event: &Event) -> Value {
     object.insert("version".to_owned(), json!(version));
     object.insert("event".to_owned(), json!(what.name()));
     put(&mut object, "key", Some(key));
-    if let What::Set(value) = what {
+    if let EventKind::Set(value) = what {
         put_content(&mut object, value);
     }
     Value::Object(object)

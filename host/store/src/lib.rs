@@ -20,8 +20,8 @@ mod watches;
 
 pub use backup::{Backup, BackupError};
 pub use client::{
-    Applied, Change, Client, Content, Do, Event, Found, Is, Item, Lease, LeaseKeeper, Listing,
-    Page, StoreError, Until, Usage, Watch, What,
+    Applied, Change, Client, Content, Event, EventKind, Found, Item, LeaseGuard, LeaseKeeper,
+    Listing, Mutation, Page, Precondition, StoreError, Until, Usage, Watch,
 };
 pub use coracle_machines::Refusal;
 pub use coracle_machines::store::{Cursor, LeaseId, Life};
@@ -30,15 +30,9 @@ pub use machine::{INIT_BYTES, Key, STANDARD_CAPACITY, Store, mvcc};
 pub use numbers::{ParseVersionError, Version, lease_id, lease_index};
 pub use watches::Watches;
 
-/// The expected state of a key in a [`Change`]: a clearer name for [`Is`].
-pub type Precondition = Is;
-/// One step of a [`Change`]: a clearer name for [`Do`].
-pub type Mutation = Do;
-/// The kind of an [`Event`]: a clearer name for [`What`].
-pub type EventKind = What;
-/// A lease that is renewed until it is dropped: a name for [`Lease`] that does not clash with
-/// [`coracle::Lease`], which is for reads.
-pub type LeaseGuard = Lease;
+// Earlier names.
+#[doc(hidden)]
+pub use self::{EventKind as What, LeaseGuard as Lease, Mutation as Do, Precondition as Is};
 
 /// Generates the same cases in every run, so that failures are reproducible.
 #[cfg(test)]

@@ -34,11 +34,11 @@ use crate::{Change, Client, StoreError};
 
 pub use claim::{Claim, ParseClaimError};
 pub use contender::{
-    Contender, Held, LONGEST_HOLD, MAX_HOLD, MIN_HOLD, Next, SHORTEST_HOLD, Stand, Why,
+    Contender, Held, LONGEST_HOLD, LockStatus, LossReason, MAX_HOLD, MIN_HOLD, Next, SHORTEST_HOLD,
 };
 pub use date::agreed_date;
 pub use driver::Driver;
-pub use lines::{Line, Standing};
+pub use lines::{Line, QueueEntry};
 pub use local::LocalDriver;
 pub use question::{Ask, Question, Reply, Trouble};
 pub use watcher::Watcher;
@@ -46,18 +46,15 @@ pub use watcher::Watcher;
 use state::State;
 use watcher::PACE;
 
-/// The status of a [`Place`] or a [`Contender`]: a clearer name for [`Stand`].
-pub type LockStatus = Stand;
-/// Why a lock was lost: a clearer name for [`Why`].
-pub type LossReason = Why;
-/// Options for acquiring a lock: a clearer name for [`Wish`].
-pub type LockOptions = Wish;
-/// One place in a [`Line`]: a clearer name for [`Standing`].
-pub type QueueEntry = Standing;
+// Earlier names.
+#[doc(hidden)]
+pub use self::{
+    LockOptions as Wish, LockStatus as Stand, LossReason as Why, QueueEntry as Standing,
+};
 
-/// Options for acquiring a lock; also available as [`LockOptions`].
+/// Options for acquiring a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wish {
+pub struct LockOptions {
     who: String,
     span: Duration,
 }
@@ -73,7 +70,7 @@ pub struct Place {
     thread: JoinHandle<()>,
 }
 
-impl Wish {
+impl LockOptions {
     /// Creates options with a span of 10 seconds, naming this host and process.
     #[must_use]
     pub fn new() -> Self {
@@ -115,7 +112,7 @@ impl Wish {
     }
 }
 
-impl Default for Wish {
+impl Default for LockOptions {
     fn default() -> Self {
         Self::new()
     }
@@ -126,7 +123,7 @@ impl Client {
     ///
     /// # Errors
     /// If the name is invalid, the cluster is unreachable, or some of its members are too old.
-    pub fn stand_in_line(&mut self, name: &str, wish: &Wish) -> Result<Place, StoreError> {
+    pub fn stand_in_line(&mut self, name: &str, wish: &LockOptions) -> Result<Place, StoreError> {
         let (driver, watcher) = self.lock_driver(name, wish)?;
         let shared = Arc::clone(&driver.shared);
         let failure =
@@ -148,7 +145,7 @@ impl Client {
     pub fn lock_driver(
         &mut self,
         name: &str,
-        wish: &Wish,
+        wish: &LockOptions,
     ) -> Result<(Driver, Option<Watcher>), StoreError> {
         let contender = wish.contender(name, self.session().random())?;
         self.need_versions()?;
@@ -167,10 +164,10 @@ impl Client {
 impl Place {
     /// Waits up to `longest` for the status to differ from the last one returned.
     ///
-    /// While the lock is held, each renewal counts as a change. [`Stand::Lost`] is final, and comes
+    /// While the lock is held, each renewal counts as a change. [`LockStatus::Lost`] is final, and comes
     /// no later than the end of the lock's validity.
     #[must_use]
-    pub fn next(&self, longest: Duration) -> Option<Stand> {
+    pub fn next(&self, longest: Duration) -> Option<LockStatus> {
         let end = clock::now().saturating_add(longest);
         let mut state = self.shared.lock();
         loop {
@@ -188,19 +185,19 @@ impl Place {
 
     /// The current status.
     #[must_use]
-    pub fn stand(&self) -> Stand {
+    pub fn stand(&self) -> LockStatus {
         self.shared.lock().stand(clock::now())
     }
 
     /// How long the lock stays valid without another renewal; zero if it is not held.
     #[must_use]
     pub fn left(&self) -> Duration {
-        if let Stand::Held(held) = self.stand() { held.left() } else { Duration::ZERO }
+        if let LockStatus::Held(held) = self.stand() { held.left() } else { Duration::ZERO }
     }
 
     /// How long the cluster has left this place's requests unanswered; zero if none is outstanding.
     ///
-    /// A waiting place keeps its [`Stand`] meanwhile, but cannot take the lock.
+    /// A waiting place keeps its [`LockStatus`] meanwhile, but cannot take the lock.
     #[must_use]
     pub fn silence(&self) -> Duration {
         self.shared.lock().silence(now())

@@ -26,7 +26,7 @@ enum Step {
     Sum(i64, i64),
     Set(Name, usize),
     Delete(Name),
-    Change(Vec<(Name, Is)>, Vec<(Name, Option<(usize, Lives)>)>),
+    Change(Vec<(Name, Precondition)>, Vec<(Name, Option<(usize, Lives)>)>),
     /// Raises the level to 3. An operation without a value deletes a prefix of its key.
     Transaction(Vec<(Name, Result<usize, Pick>)>),
     Lease(u64),
@@ -48,7 +48,7 @@ enum Step {
 struct Name(u8, usize, bool);
 
 #[derive(Clone, Debug)]
-enum Is {
+enum Precondition {
     Absent,
     Present,
     Unchanged,
@@ -96,13 +96,13 @@ fn span() -> impl Strategy<Value = u64> {
     prop_oneof![5 => 0..20_000_u64, 1 => Just(u64::MAX)]
 }
 
-fn is() -> impl Strategy<Value = Is> {
+fn is() -> impl Strategy<Value = Precondition> {
     prop_oneof![
-        1 => Just(Is::Absent),
-        1 => Just(Is::Present),
-        4 => Just(Is::Unchanged),
-        1 => (0..40_u64).prop_map(Is::At),
-        1 => length().prop_map(Is::Holding),
+        1 => Just(Precondition::Absent),
+        1 => Just(Precondition::Present),
+        4 => Just(Precondition::Unchanged),
+        1 => (0..40_u64).prop_map(Precondition::At),
+        1 => length().prop_map(Precondition::Holding),
     ]
 }
 
@@ -221,7 +221,11 @@ impl Both {
         assert!(!self.small.has_stopped());
     }
 
-    fn change(&mut self, conditions: &[(Name, Is)], operations: &[(Name, Option<(usize, Lives)>)]) {
+    fn change(
+        &mut self,
+        conditions: &[(Name, Precondition)],
+        operations: &[(Name, Option<(usize, Lives)>)],
+    ) {
         let conditions: Vec<_> =
             conditions.iter().map(|(name, is)| (name.bytes(), is, self.version(name))).collect();
         let operations: Vec<_> = operations.iter().map(|(name, set)| (name.bytes(), set)).collect();
@@ -229,12 +233,12 @@ impl Both {
         let conditions = conditions.iter().map(|(key, is, version)| Condition {
             key,
             is: match is {
-                Is::Absent => Expected::Absent,
-                Is::Present => Expected::Present,
-                Is::Unchanged if *version == 0 => Expected::Absent,
-                Is::Unchanged => Expected::Version(*version),
-                Is::At(version) => Expected::Version(*version),
-                Is::Holding(length) => Expected::Value(&longest[..*length]),
+                Precondition::Absent => Expected::Absent,
+                Precondition::Present => Expected::Present,
+                Precondition::Unchanged if *version == 0 => Expected::Absent,
+                Precondition::Unchanged => Expected::Version(*version),
+                Precondition::At(version) => Expected::Version(*version),
+                Precondition::Holding(length) => Expected::Value(&longest[..*length]),
             },
         });
         let operations = operations.iter().map(|(key, set)| match set {

@@ -12,7 +12,7 @@ use coracle_store::Store;
 use coracle_store::mvcc::{KeyRange, Revision, Update};
 use tokio::sync::{Notify, watch};
 
-use crate::member::{Member, position};
+use crate::member::{EtcdApi, position};
 
 /// The live watches of one epoch.
 pub struct Feed {
@@ -67,7 +67,7 @@ struct Backlog {
     has_gap: bool,
 }
 
-impl Member {
+impl EtcdApi {
     /// The feed of this epoch. A new one starts after `revision`.
     pub fn feed(&self, epoch: Epoch, revision: u64) -> Arc<Feed> {
         let mut shared = lock(&self.feed);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use coracle::Epoch;
 use coracle_machines::store::{Answer, LOCK_PREFIX, Query};
-use coracle_store::lock::{Claim, Line, LocalDriver, Place, Stand, Wish};
+use coracle_store::lock::{Claim, Line, LocalDriver, LockOptions, LockStatus, Place};
 use coracle_store::{Client, StoreError, Until};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
@@ -28,7 +28,11 @@ impl Clients {
         self.with(move |client| lines(client, name.as_deref())).await
     }
 
-    pub async fn stand_in_line(&self, name: &str, wish: Wish) -> Result<Waiter, RequestError> {
+    pub async fn stand_in_line(
+        &self,
+        name: &str,
+        wish: LockOptions,
+    ) -> Result<Waiter, RequestError> {
         if let Some(member) = self.reader()
             && let Some(driver) = member::read(member.client().lock_driver(name, &wish)).await?
         {
@@ -68,7 +72,7 @@ impl Clients {
 }
 
 impl Waiter {
-    pub fn stand(&self) -> Stand {
+    pub fn stand(&self) -> LockStatus {
         match self {
             Self::Local(driver) => driver.stand(),
             Self::Session(place, _) => place.stand(),

@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use coracle::Epoch;
 use coracle_server::{Failure, Handle};
-use coracle_store::{Applied, Change, CommandError, Do, Is, LocalClient, Store, StoreError};
+use coracle_store::{
+    Applied, Change, CommandError, LocalClient, Mutation, Precondition, Store, StoreError,
+};
 use tokio::time::timeout;
 
 use super::RequestError;
@@ -14,7 +16,7 @@ use crate::batcher::Batcher;
 use crate::budget::Budget;
 
 /// A [`LocalClient`] with the gateway's limits.
-pub struct Member {
+pub struct LimitedClient {
     batcher: Batcher,
     client: LocalClient,
     /// When the member lost its leader, if it has none.
@@ -23,7 +25,7 @@ pub struct Member {
     commands: Budget,
 }
 
-impl Member {
+impl LimitedClient {
     pub fn new(handle: Handle<Store>) -> Self {
         let leaderless_since = Arc::new(Mutex::new(Some(Instant::now())));
         let shared = Arc::clone(&leaderless_since);
@@ -92,12 +94,12 @@ pub async fn command<T>(
 /// The approximate size of a change's command.
 fn size(change: &Change) -> usize {
     let conditions = change.conditions.iter().map(|(key, is)| match is {
-        Is::Value(value) => key.len() + value.len(),
+        Precondition::Value(value) => key.len() + value.len(),
         _ => key.len(),
     });
     let operations = change.operations.iter().map(|operation| match operation {
-        Do::Set { key, value, .. } => key.len() + value.len(),
-        Do::Delete { key } | Do::DeletePrefix { prefix: key } => key.len(),
+        Mutation::Set { key, value, .. } => key.len() + value.len(),
+        Mutation::Delete { key } | Mutation::DeletePrefix { prefix: key } => key.len(),
         _ => 0,
     });
     conditions.chain(operations).map(|bytes| bytes + STEP_BYTES).sum()

@@ -11,7 +11,7 @@ use coracle_store::direct::{self, Stored};
 use coracle_store::json::Unmet;
 use coracle_store::{Applied, Change, Client, LeaseId, Life, StoreError, Until, integer};
 
-use super::member::{self, Member};
+use super::member::{self, LimitedClient};
 use super::sessions::Purpose;
 use super::{Clients, RequestError};
 
@@ -155,7 +155,10 @@ impl Clients {
     }
 }
 
-async fn commit_locally(member: &Member, change: &Arc<Change>) -> Result<Outcome, RequestError> {
+async fn commit_locally(
+    member: &LimitedClient,
+    change: &Arc<Change>,
+) -> Result<Outcome, RequestError> {
     let with_versions = match member::read(member.client().need_versions()).await {
         // Short values can still be set.
         Err(RequestError::Store(StoreError::OldMember, _)) => None,

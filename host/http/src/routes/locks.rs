@@ -13,7 +13,7 @@ use axum::response::Response;
 use axum::routing::get;
 use coracle_store::StoreError;
 use coracle_store::lock::{
-    self, Claim, Contender, Line, MAX_HOLD, MIN_HOLD, Stand, Standing, Wish,
+    self, Claim, Contender, Line, LockOptions, LockStatus, MAX_HOLD, MIN_HOLD, QueueEntry,
 };
 use serde_json::{Value, json};
 use tokio::select;
@@ -53,11 +53,11 @@ impl Permits {
     }
 }
 
-pub fn holder(line: &Line) -> Option<&Standing> {
+pub fn holder(line: &Line) -> Option<&QueueEntry> {
     line.places.first().filter(|_| line.is_open)
 }
 
-pub fn waiting(line: &Line) -> impl Iterator<Item = &Standing> {
+pub fn waiting(line: &Line) -> impl Iterator<Item = &QueueEntry> {
     line.places.iter().skip(usize::from(line.is_open))
 }
 
@@ -159,24 +159,26 @@ async fn until_held(waiter: &mut Waiter, wait: Duration) -> Grant {
     let end = Instant::now() + wait;
     loop {
         let stand = waiter.stand();
-        let deadline = if stand == Stand::Coming { end + JOIN_TIMEOUT } else { end };
+        let deadline = if stand == LockStatus::Coming { end + JOIN_TIMEOUT } else { end };
         let is_over = Instant::now() >= deadline;
         match stand {
-            Stand::Held(held) => {
+            LockStatus::Held(held) => {
                 if let Some(claim) = waiter.detach() {
                     return Ok(Some((claim, held)));
                 }
             }
-            Stand::Refused(refusal) => return Err(StoreError::Refused(refusal).into()),
-            Stand::Waiting { .. } if is_over => return Ok(None),
-            Stand::Closed { longest } if is_over => {
+            LockStatus::Refused(refusal) => return Err(StoreError::Refused(refusal).into()),
+            LockStatus::Waiting { .. } if is_over => return Ok(None),
+            LockStatus::Closed { longest } if is_over => {
                 let seconds = longest.as_secs() + 1;
                 return Err(unavailable(format!(
                     "a new cluster grants no lock for another {seconds}s"
                 )));
             }
-            Stand::Left => return Err(unavailable("the cluster has formed anew".to_owned())),
-            Stand::Coming | Stand::Waiting { .. } | Stand::Closed { .. } if !is_over => {
+            LockStatus::Left => return Err(unavailable("the cluster has formed anew".to_owned())),
+            LockStatus::Coming | LockStatus::Waiting { .. } | LockStatus::Closed { .. }
+                if !is_over =>
+            {
                 let _elapsed = timeout_at(deadline, waiter.advance()).await;
             }
             _ => return Err(unavailable("the cluster did not answer in time".to_owned())),
@@ -192,7 +194,7 @@ fn name(uri: &Uri) -> Result<String, Problem> {
 }
 
 /// How to stand in line, and for how long.
-fn wish(uri: &Uri) -> Result<(Wish, Duration), Problem> {
+fn wish(uri: &Uri) -> Result<(LockOptions, Duration), Problem> {
     let mut parameters = Parameters::of(uri)?;
     let who = parameters.take("who").unwrap_or_else(|| b"an HTTP client".to_vec());
     let ttl = parameters.span("ttl")?.unwrap_or(MAX_HOLD);
@@ -204,7 +206,7 @@ fn wish(uri: &Uri) -> Result<(Wish, Duration), Problem> {
     if wait > MAX_WAIT {
         return Err(Problem::bad(format!("wait must be at most {MAX_WAIT:?}")));
     }
-    Ok((Wish::new().who(String::from_utf8_lossy(&who)).span(ttl), wait))
+    Ok((LockOptions::new().who(String::from_utf8_lossy(&who)).span(ttl), wait))
 }
 
 fn claim(uri: &Uri) -> Result<Claim, Problem> {

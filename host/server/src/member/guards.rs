@@ -25,7 +25,7 @@ use crate::platform::{CLUSTER, ThreadMachine};
 use crate::settings::Settings;
 use crate::transfer::Echo;
 use comparison::Comparison;
-use vetting::{Standing, Vetting};
+use vetting::{Vetted, Vetting};
 
 /// The guards that a program has asked for.
 pub struct Checks<M> {
@@ -92,10 +92,10 @@ impl<M: ThreadMachine> Member<M> {
     pub(super) fn is_unvetted(&mut self, from: Endpoint, datagram: &[u8]) -> bool {
         let Some(vetting) = &mut self.guards.vetting else { return false };
         let standing = vetting.of_sender(&self.node, from.remote, datagram, self.now);
-        if standing == Standing::Asked {
+        if standing == Vetted::Asked {
             self.run_chores_now();
         }
-        standing != Standing::Accepted
+        standing != Vetted::Accepted
     }
 
     /// Answers a probe, or refuses a request that is meant for another state machine. Returns whether
@@ -122,9 +122,9 @@ impl<M: ThreadMachine> Member<M> {
             ) if self.node.raft().role() == RoleName::Leader && !sizes.is_witness() => {
                 let at = place(&address).unwrap_or(from.remote);
                 match vetting.of_member(&self.node, member, at, self.now) {
-                    Standing::Accepted => return false,
-                    Standing::Refused => Answer::Refused(Refusal::Malformed),
-                    Standing::Asked => {
+                    Vetted::Accepted => return false,
+                    Vetted::Refused => Answer::Refused(Refusal::Malformed),
+                    Vetted::Asked => {
                         self.run_chores_now();
                         Answer::Busy
                     }

@@ -21,7 +21,7 @@ use crate::environment::Outbox;
 use crate::keys::sealing::Addressee;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{CLUSTER, ThreadMachine};
-use crate::transfer::{CommandId, Echo, Extension, FULL_BYTES, Report, Step};
+use crate::transfer::{CommandId, Echo, Extension, FULL_BYTES, Step, TransferReply};
 use uploads::Sender;
 
 impl<M: ThreadMachine> Member<M> {
@@ -205,11 +205,13 @@ impl<M: ThreadMachine> Member<M> {
                 leader.into_iter().for_each(|leader| self.port.send(leader, datagram, now, out));
                 None
             }
-            Step::Fetch { serial, .. } | Step::Release { serial } => Some(Report::Gone { serial }),
+            Step::Fetch { serial, .. } | Step::Release { serial } => {
+                Some(TransferReply::Gone { serial })
+            }
             Step::Offer(_) | Step::Part { .. } if !self.is_leading(request) => return false,
             Step::Part { serial, index } => {
                 let is_known = self.uploads.on_part(sender, (serial, index as usize), bytes, now);
-                (!is_known).then_some(Report::Gone { serial })
+                (!is_known).then_some(TransferReply::Gone { serial })
             }
             Step::Offer(offer) => {
                 let is_known = offer.command.is_some_and(|(session, sequence)| {
@@ -219,7 +221,7 @@ impl<M: ThreadMachine> Member<M> {
                 if !is_known && !self.uploads.on_offer(sender, offer, now) {
                     self.send_busy(from, self.echo(sender), out);
                 }
-                is_known.then(|| Report::Complete { moved: self.node.parts_proposed() })
+                is_known.then(|| TransferReply::Complete { moved: self.node.parts_proposed() })
             }
         };
         let mut buffer = [0; DATAGRAM_BYTES as usize];

@@ -105,12 +105,12 @@ impl Session {
                 Answered::SessionGone => continue,
                 Answered::WorldEnded => {
                     // The change of epoch is reported only once.
-                    (self.world, self.epoch) = (Some(self.heard_in), Some(self.heard_in));
+                    (self.query_epoch, self.epoch) = (Some(self.heard_in), Some(self.heard_in));
                     return Err(anew());
                 }
             };
             // Earlier answers came from an epoch that has ended.
-            return match self.world.replace(self.heard_in) {
+            return match self.query_epoch.replace(self.heard_in) {
                 Some(before) if before != self.heard_in => Err(anew()),
                 Some(_) | None => Ok(Some(answer)),
             };

@@ -15,7 +15,7 @@ use coracle::message::{Answer, Message, Refusal, Want};
 use coracle::wire::{self, Header};
 use coracle::{ClientDropped, ClientEvent, Fate, NodeId, Outcome, StartError, Ticket, Ticks};
 
-use super::{CommandId, Echo, FULL_BYTES, Report, Step, with_hints};
+use super::{CommandId, Echo, FULL_BYTES, Step, TransferReply, with_hints};
 use crate::datagram::seal::FastChecksum;
 use crate::limits::{DATAGRAM_BYTES, MAX_COMMAND_BYTES, SHORT_BYTES};
 use crate::platform::HostClient;
@@ -229,13 +229,15 @@ impl LongClient {
         };
         let is_current = echo.number >= transfer.first && !self.client.is_idle();
         let is_offer = transfer.upload.as_ref().is_some_and(|it| it.is_offered_by(echo.number));
-        let answer = match (Report::read(&answer), answer) {
-            (Some((Report::Piece { serial, index, bytes }, piece)), _) => {
+        let answer = match (TransferReply::read(&answer), answer) {
+            (Some((TransferReply::Piece { serial, index, bytes }, piece)), _) => {
                 let place = (index as usize, bytes as usize);
                 return self.on_piece((from, echo.number), serial, place, piece, is_current, now);
             }
             (Some(_), _) if !is_current => return Err(ClientDropped::Stale),
-            (Some((Report::Refused { limit, by }, _)), _) => transfer.refuse(limit as usize, by),
+            (Some((TransferReply::Refused { limit, by }, _)), _) => {
+                transfer.refuse(limit as usize, by)
+            }
             (Some((report, bitmap)), _) => {
                 transfer.on_report(from, echo.number, report, bitmap, now);
                 return Ok(());
@@ -390,11 +392,11 @@ impl Transfer {
         &mut self,
         from: SocketAddr,
         echo: u64,
-        report: Report,
+        report: TransferReply,
         bitmap: &[u8],
         now: Ticks,
     ) {
-        if let Report::Gone { serial } = report {
+        if let TransferReply::Gone { serial } = report {
             self.download.take_if(|download| download.serial == serial);
         }
         if let Some(upload) = &mut self.upload

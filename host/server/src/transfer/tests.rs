@@ -21,10 +21,10 @@ fn the_largest_part_and_piece_fit_a_full_request() {
     assert_eq!((step, &rest[..PART_BYTES]), (Step::Part { serial, index }, &bytes[..]));
 
     let echo = Echo { route: ROUTE, number: MAX_NUMBER, from: NodeId(u32::MAX) };
-    let report = Report::Piece { serial, index, bytes: u32::MAX };
+    let report = TransferReply::Piece { serial, index, bytes: u32::MAX };
     let piece = report.write(echo, &bytes, &mut buffer).unwrap();
     assert!(piece.len() <= FULL_BYTES, "{}", piece.len());
-    assert_eq!(Report::read(&Echo::read(piece).unwrap().1), Some((report, &bytes[..])));
+    assert_eq!(TransferReply::read(&Echo::read(piece).unwrap().1), Some((report, &bytes[..])));
 }
 
 #[test]

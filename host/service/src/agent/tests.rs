@@ -1,4 +1,4 @@
-use coracle_store::lock::Why;
+use coracle_store::lock::LossReason;
 use serde_json::{Value, json};
 
 use super::Action::{Abandon, Check, Exit, Queue, Release, Start, Stop};
@@ -44,7 +44,11 @@ impl Bench {
 
     fn renew(&mut self) {
         let until = self.now + self.agent.definition.ttl() / 100 * 98;
-        self.handle(Event::Lock(Stand::Held(Held { token: self.token, since: self.now, until })));
+        self.handle(Event::Lock(LockStatus::Held(Held {
+            token: self.token,
+            since: self.now,
+            until,
+        })));
     }
 
     /// Lets time pass with the lock renewed.
@@ -113,7 +117,7 @@ fn a_late_renewal_stops_the_service_even_while_it_starts() {
 #[test]
 fn a_lost_lock_grants_nothing_more() {
     let mut bench = Bench::running(json!({"watchdog": "/w"}));
-    bench.handle(Event::Lock(Stand::Lost(Why::Ended)));
+    bench.handle(Event::Lock(LockStatus::Lost(LossReason::Ended)));
     bench.renew();
     assert_eq!((bench.agent.deadlines(), bench.agent.feed(bench.now)), (None, None));
     bench.expect_handover("its lock was not renewed in time");

@@ -7,12 +7,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{io, iter, mem};
 
-use coracle_store::Lease;
+use coracle_store::LeaseGuard;
 use coracle_store::lock::now;
 use signal_hook::consts::SIGTERM;
 
 use super::{ClientError, LOOK_INTERVAL, MARGIN};
-use crate::hold::guard::{Deadline, Guarded, Report, Task};
+use crate::hold::guard::{Deadline, Guarded, Task, TaskEvent};
 use crate::hold::program;
 use crate::{logging, signals};
 
@@ -22,7 +22,7 @@ use crate::{logging, signals};
 pub fn accompany(
     program: &str,
     arguments: &[String],
-    lease: Lease,
+    lease: LeaseGuard,
 ) -> Result<ExitCode, ClientError> {
     let failed = |error: io::Error| ClientError::Message(format!("error: {program}: {error}"));
     let say = |what: &str| logging::say_within(format!("{program}: {what}\n"), LOOK_INTERVAL);
@@ -41,13 +41,13 @@ pub fn accompany(
     let (mut is_asked, mut is_lost) = (false, false);
     let status = loop {
         match reports.recv_timeout(LOOK_INTERVAL) {
-            Ok(Report::Ended(status)) => break status,
+            Ok(TaskEvent::Ended(status)) => break status,
             Err(RecvTimeoutError::Disconnected) => break None,
-            Ok(Report::Late | Report::Killed) => is_lost = true,
-            Ok(Report::Orphans) => say("it has left processes behind, which get SIGKILL"),
-            Ok(Report::Survivors) => say("processes still run in spite of SIGKILL; waiting"),
+            Ok(TaskEvent::Late | TaskEvent::Killed) => is_lost = true,
+            Ok(TaskEvent::Orphans) => say("it has left processes behind, which get SIGKILL"),
+            Ok(TaskEvent::Survivors) => say("processes still run in spite of SIGKILL; waiting"),
             // It has no hooks.
-            Ok(Report::Failed | Report::Retrying | Report::Unclean)
+            Ok(TaskEvent::Failed | TaskEvent::Retrying | TaskEvent::Unclean)
             | Err(RecvTimeoutError::Timeout) => {}
         }
         let next = deadline(&lease, margin);
@@ -76,7 +76,7 @@ pub fn accompany(
 }
 
 /// Until when the command may run without another renewal. The kill needs some of the margin.
-fn deadline(lease: &Lease, margin: Duration) -> Deadline {
+fn deadline(lease: &LeaseGuard, margin: Duration) -> Deadline {
     // The clock is read first, so a delay makes the end earlier.
     let end = now() + lease.left();
     Deadline { stop: end.saturating_sub(margin), kill: end.saturating_sub(margin / 4) }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use coracle_store::Lease;
+use coracle_store::LeaseGuard;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{ClientError, LOOK_INTERVAL, MARGIN};
@@ -19,7 +19,7 @@ use crate::signals;
 pub fn accompany(
     program: &str,
     arguments: &[String],
-    lease: Lease,
+    lease: LeaseGuard,
 ) -> Result<ExitCode, ClientError> {
     let failed = |error: io::Error| ClientError::Message(format!("error: {program}: {error}"));
     let margin = lease.left() / MARGIN;

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use coracle_store::lock::{Held, MAX_HOLD, Place, Stand, Wish, now};
+use coracle_store::lock::{Held, LockOptions, LockStatus, MAX_HOLD, Place, now};
 use coracle_store::{Client, StoreError};
 use signal_hook::consts::SIGHUP;
 
@@ -54,7 +54,7 @@ impl Hold<'_> {
             } else {
                 outage = Outage::default();
             }
-            if let Stand::Held(held) = place.stand() {
+            if let LockStatus::Held(held) = place.stand() {
                 // An earlier holder's late --on-loss would undo this one's --on-gain.
                 if !is_clean && held_since.is_none() {
                     self.say("waiting for the --on-loss of an earlier holder on this machine");
@@ -67,33 +67,36 @@ impl Hold<'_> {
                 }
             }
             if let Some(news) = &news {
-                obstacle = if let Stand::Refused(why) = news { Some(refusal(*why)) } else { None };
+                obstacle =
+                    if let LockStatus::Refused(why) = news { Some(refusal(*why)) } else { None };
             }
             match news {
-                None | Some(Stand::Held(_) | Stand::Coming) => {}
-                Some(Stand::Waiting { ahead }) => {
+                None | Some(LockStatus::Held(_) | LockStatus::Coming) => {}
+                Some(LockStatus::Waiting { ahead }) => {
                     let holder = self.holder(&mut client);
                     if self.arguments.is_try {
                         return Err(End::Because(format!("not free: {holder}"), NOT_FREE));
                     }
                     self.say(&format!("waiting behind {ahead}: {holder}"));
                 }
-                Some(Stand::Closed { longest }) => self.say(&format!(
+                Some(LockStatus::Closed { longest }) => self.say(&format!(
                     "waiting for {} s: a cluster that was just formed knows of no earlier holder",
                     longest.as_secs() + 1
                 )),
-                Some(Stand::Refused(why)) => {
+                Some(LockStatus::Refused(why)) => {
                     self.say(&format!("no place in line: {}; still trying", refusal(why)));
                 }
-                Some(Stand::Lost(why)) => return Err(End::Because(lost(why).to_owned(), LOST)),
-                Some(Stand::Left) => return Err(End::Because(HUNG.to_owned(), LOST)),
+                Some(LockStatus::Lost(why)) => {
+                    return Err(End::Because(lost(why).to_owned(), LOST));
+                }
+                Some(LockStatus::Left) => return Err(End::Because(HUNG.to_owned(), LOST)),
             }
         }
     }
 
     /// Takes a place in line, once the cluster answers.
     fn stand_in_line(&mut self, client: &mut Client, begun: Instant) -> Result<Place, End> {
-        let wish = Wish::new().any_span(self.arguments.ttl);
+        let wish = LockOptions::new().any_span(self.arguments.ttl);
         let wish = match &self.arguments.who {
             Some(who) => wish.who(who),
             None => wish,

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use coracle_service::{Definition, lock_name};
-use coracle_store::lock::{MIN_HOLD, Place, Stand, Wish};
+use coracle_store::lock::{LockOptions, LockStatus, MIN_HOLD, Place};
 
 use super::cluster::Cluster;
 use super::{Inbox, Input, say, spawn};
@@ -70,7 +70,7 @@ impl Queue {
     }
 
     /// The status of the place, if there is one. Renewals end unless this is called regularly.
-    pub fn poll(&self) -> Option<Stand> {
+    pub fn poll(&self) -> Option<LockStatus> {
         self.pulse.beat();
         self.place.as_deref().map(Place::stand)
     }
@@ -80,7 +80,7 @@ impl Queue {
         let (current, inbox) = (Arc::clone(&self.request), self.inbox.clone());
         let (request, ttl) = (current.load(Ordering::Relaxed), self.ttl);
         let (mut client, service) = (self.cluster.client()?, self.cluster.service.clone());
-        let wish = Wish::new().who(&self.who).any_span(ttl);
+        let wish = LockOptions::new().who(&self.who).any_span(ttl);
         let work = move || {
             while current.load(Ordering::Relaxed) == request {
                 match client.stand_in_line(&lock_name(&service), &wish) {
@@ -152,13 +152,13 @@ fn follow(service: &str, place: &Place, ttl: Duration, inbox: &Inbox) {
         if news.is_some() && !inbox.send(Input::Wake) {
             return;
         }
-        let may_be_too_short = !is_told && ttl < MIN_HOLD && place.stand() == Stand::Coming;
+        let may_be_too_short = !is_told && ttl < MIN_HOLD && place.stand() == LockStatus::Coming;
         match news {
-            Some(Stand::Lost(_) | Stand::Left) => return,
-            Some(Stand::Refused(why)) => {
+            Some(LockStatus::Lost(_) | LockStatus::Left) => return,
+            Some(LockStatus::Refused(why)) => {
                 say(service, format_args!("no place in line: {}; still trying", refusal(why)));
             }
-            Some(Stand::Closed { longest }) => {
+            Some(LockStatus::Closed { longest }) => {
                 let seconds = longest.as_secs() + 1;
                 say(service, format_args!("waiting for {seconds} s: the cluster was just formed"));
             }

@@ -11,7 +11,7 @@ use coracle_service::{Deadlines, Definition, Event, Resource, Step};
 use signal_hook::consts::SIGTERM;
 
 use super::{Inbox, Input, say, spawn};
-use crate::hold::guard::{Account, Deadline, Guarded, Reach, Report, TOKEN, Task};
+use crate::hold::guard::{Account, Deadline, Guarded, Reach, TOKEN, Task, TaskEvent};
 use crate::os::thread::JoinHandle;
 use crate::service::addresses::Addresses;
 use crate::service::site::{self, Site};
@@ -42,7 +42,7 @@ pub struct Resources {
 /// A guard that this process has started.
 struct Process {
     guarded: Guarded,
-    reports: Receiver<Report>,
+    reports: Receiver<TaskEvent>,
     /// Once it has ended, its status if its processes are known to be gone.
     ended: Option<Option<u8>>,
     /// Whether a stop waits for its end.
@@ -278,9 +278,11 @@ impl Process {
     fn poll(&mut self) -> Option<Option<u8>> {
         for report in self.reports.try_iter() {
             match report {
-                Report::Ended(status) => self.ended = Some(status),
-                Report::Orphans => log::warn!("the command must stay in the foreground"),
-                Report::Survivors => log::warn!("processes of the command have outlived SIGKILL"),
+                TaskEvent::Ended(status) => self.ended = Some(status),
+                TaskEvent::Orphans => log::warn!("the command must stay in the foreground"),
+                TaskEvent::Survivors => {
+                    log::warn!("processes of the command have outlived SIGKILL");
+                }
                 _ => {}
             }
         }

@@ -24,15 +24,15 @@ use crate::numbers::Version;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change {
     /// Keys and their expected states, all checked before any operation.
-    pub conditions: Vec<(Vec<u8>, Is)>,
+    pub conditions: Vec<(Vec<u8>, Precondition)>,
     /// The operations, in order.
-    pub operations: Vec<Do>,
+    pub operations: Vec<Mutation>,
 }
 
-/// The expected state of a key; also available as [`Precondition`](crate::Precondition).
+/// The expected state of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Is {
+pub enum Precondition {
     /// It is not set.
     Absent,
     /// It is set.
@@ -46,16 +46,16 @@ pub enum Is {
     VersionIn(u64, Epoch),
 }
 
-impl From<Version> for Is {
+impl From<Version> for Precondition {
     fn from(Version { number, epoch }: Version) -> Self {
         epoch.map_or(Self::Version(number), |epoch| Self::VersionIn(number, epoch))
     }
 }
 
-/// One step of a change; also available as [`Mutation`](crate::Mutation).
+/// One step of a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Do {
+pub enum Mutation {
     /// Sets a key.
     Set {
         /// The key, of at most 512 bytes.
@@ -87,31 +87,31 @@ impl Change {
     /// Requires that the key is not set.
     #[must_use]
     pub fn if_absent(self, key: impl Into<Vec<u8>>) -> Self {
-        self.if_is(key, Is::Absent)
+        self.if_is(key, Precondition::Absent)
     }
 
     /// Requires that the key is set.
     #[must_use]
     pub fn if_present(self, key: impl Into<Vec<u8>>) -> Self {
-        self.if_is(key, Is::Present)
+        self.if_is(key, Precondition::Present)
     }
 
     /// Requires that the key has this version.
     #[must_use]
     pub fn if_version(self, key: impl Into<Vec<u8>>, version: u64) -> Self {
-        self.if_is(key, Is::Version(version))
+        self.if_is(key, Precondition::Version(version))
     }
 
     /// Requires that the key has this version, in this epoch.
     #[must_use]
     pub fn if_version_in(self, key: impl Into<Vec<u8>>, version: u64, epoch: Epoch) -> Self {
-        self.if_is(key, Is::VersionIn(version, epoch))
+        self.if_is(key, Precondition::VersionIn(version, epoch))
     }
 
     /// Requires that the key has this value.
     #[must_use]
     pub fn if_value(self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> Self {
-        self.if_is(key, Is::Value(value.into()))
+        self.if_is(key, Precondition::Value(value.into()))
     }
 
     /// Sets a key that never expires.
@@ -145,7 +145,7 @@ impl Change {
     /// Deletes a key, if it exists.
     #[must_use]
     pub fn delete(mut self, key: impl Into<Vec<u8>>) -> Self {
-        self.operations.push(Do::Delete { key: key.into() });
+        self.operations.push(Mutation::Delete { key: key.into() });
         self
     }
 
@@ -155,31 +155,31 @@ impl Change {
     /// A change is refused if its prefixes match more than 32,768 keys.
     #[must_use]
     pub fn delete_prefix(mut self, prefix: impl Into<Vec<u8>>) -> Self {
-        self.operations.push(Do::DeletePrefix { prefix: prefix.into() });
+        self.operations.push(Mutation::DeletePrefix { prefix: prefix.into() });
         self
     }
 
-    fn if_is(mut self, key: impl Into<Vec<u8>>, is: Is) -> Self {
+    fn if_is(mut self, key: impl Into<Vec<u8>>, is: Precondition) -> Self {
         self.conditions.push((key.into(), is));
         self
     }
 
     fn set_with(mut self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>, life: Life) -> Self {
-        self.operations.push(Do::Set { key: key.into(), value: value.into(), life });
+        self.operations.push(Mutation::Set { key: key.into(), value: value.into(), life });
         self
     }
 
     pub(super) fn leases(&self) -> impl Iterator<Item = LeaseId> {
         self.operations.iter().filter_map(|operation| match operation {
-            Do::Set { life: Life::Lease(lease), .. } => Some(*lease),
-            Do::Set { .. } | Do::Delete { .. } | Do::DeletePrefix { .. } => None,
+            Mutation::Set { life: Life::Lease(lease), .. } => Some(*lease),
+            Mutation::Set { .. } | Mutation::Delete { .. } | Mutation::DeletePrefix { .. } => None,
         })
     }
 
     /// Whether it would mean something else in another epoch.
     pub(crate) fn has_indexes(&self) -> bool {
         self.leases().next().is_some()
-            || self.conditions.iter().any(|(_, is)| matches!(is, Is::Version(_)))
+            || self.conditions.iter().any(|(_, is)| matches!(is, Precondition::Version(_)))
     }
 }
 

@@ -14,8 +14,7 @@ use crate::direct;
 use crate::numbers::{has_offset, lease_id, lease_index};
 use crate::shared::Shared;
 
-/// A lease that a background thread keeps alive; also available as
-/// [`LeaseGuard`](crate::LeaseGuard). Dropping it revokes the lease and deletes its keys.
+/// A lease that a background thread keeps alive. Dropping it revokes the lease and deletes its keys.
 ///
 /// The cluster expires a lease and its keys if it is not renewed within its span. While
 /// [`is_held`](Self::is_held) is true, nobody else can own such a key, provided clock rates agree
@@ -24,7 +23,7 @@ use crate::shared::Shared;
 /// This is not a fence: a stopped program, or a paused virtual machine, does not notice the expiry.
 /// For work that must never happen twice, have the resource check the key's version as a token.
 #[must_use = "a lease is released when it is dropped"]
-pub struct Lease {
+pub struct LeaseGuard {
     id: LeaseId,
     shared: Arc<Shared<State>>,
     thread: Option<JoinHandle<()>>,
@@ -32,7 +31,7 @@ pub struct Lease {
 
 /// Renews a lease on the caller's thread, using only its session's socket and clock.
 ///
-/// A [`Lease`] runs one on a background thread. Dropping a keeper leaves the lease to expire.
+/// A [`LeaseGuard`] runs one on a background thread. Dropping a keeper leaves the lease to expire.
 #[derive(Debug)]
 pub struct LeaseKeeper {
     id: LeaseId,
@@ -63,7 +62,7 @@ impl Client {
     ///
     /// # Errors
     /// If the cluster refuses or does not answer.
-    pub fn hold(&mut self, span: Duration) -> Result<Lease, StoreError> {
+    pub fn hold(&mut self, span: Duration) -> Result<LeaseGuard, StoreError> {
         let id = self.lease(span)?;
         let ended = || Failure::Refused("the lease expired before its first renewal".to_owned());
         Ok(self.keep(id)?.ok_or_else(ended)?)
@@ -73,7 +72,7 @@ impl Client {
     ///
     /// # Errors
     /// If no leader answers.
-    pub fn keep(&mut self, id: LeaseId) -> Result<Option<Lease>, StoreError> {
+    pub fn keep(&mut self, id: LeaseId) -> Result<Option<LeaseGuard>, StoreError> {
         let Some(keeper) = self.lease_keeper(id)? else { return Ok(None) };
         let shared = Arc::clone(&keeper.shared);
         let failure =
@@ -82,7 +81,7 @@ impl Client {
             .name(format!("lease {}", id.0))
             .spawn(move || keeper.run())
             .map_err(failure)?;
-        Ok(Some(Lease { id, shared, thread: Some(thread) }))
+        Ok(Some(LeaseGuard { id, shared, thread: Some(thread) }))
     }
 
     /// Like [`keep`](Self::keep), but starts no thread: the caller drives the renewals.
@@ -136,7 +135,7 @@ impl Client {
     }
 }
 
-impl Lease {
+impl LeaseGuard {
     /// Its id, for [`Change::set_under`](crate::Change::set_under).
     #[must_use]
     pub const fn id(&self) -> LeaseId {
@@ -177,7 +176,7 @@ impl Lease {
     }
 }
 
-impl Drop for Lease {
+impl Drop for LeaseGuard {
     fn drop(&mut self) {
         self.shared.change(|state| state.is_dropped = true);
         if let Some(thread) = self.thread.take() {
@@ -187,9 +186,9 @@ impl Drop for Lease {
     }
 }
 
-impl fmt::Debug for Lease {
+impl fmt::Debug for LeaseGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Lease").field("id", &self.id).field("left", &self.left()).finish()
+        f.debug_struct("LeaseGuard").field("id", &self.id).field("left", &self.left()).finish()
     }
 }
 
@@ -240,7 +239,7 @@ impl LeaseKeeper {
         }
     }
 
-    /// Renews the lease until it is lost, and revokes it once the [`Lease`] is dropped.
+    /// Renews the lease until it is lost, and revokes it once the [`LeaseGuard`] is dropped.
     fn run(mut self) {
         // After a loss the program may still be stopping, so the revocation waits for the drop.
         loop {

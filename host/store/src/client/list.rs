@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use coracle_machines::store::{Answer, Cursor, Listed, Query, Shown};
 
 use super::watch::{Fetched, many_changes};
-use super::{Client, Event, StoreError, What, value};
+use super::{Client, Event, EventKind, StoreError, value};
 
 /// A consistent snapshot of some keys and their values.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -255,10 +255,10 @@ struct Keys {
 impl Keys {
     fn change(&mut self, event: Event) {
         match event.what {
-            What::Set(value) => {
+            EventKind::Set(value) => {
                 self.items.insert(event.key, (event.version, value));
             }
-            What::Deleted | What::Ended => {
+            EventKind::Deleted | EventKind::Ended => {
                 self.items.remove(&event.key);
             }
         }

@@ -22,7 +22,7 @@ pub struct Event {
     /// The key.
     pub key: Vec<u8>,
     /// The kind of change.
-    pub what: What,
+    pub what: EventKind,
     pub(crate) place: Place,
 }
 
@@ -35,15 +35,15 @@ impl Event {
         self.place.0.map(|(from, _)| from.skip)
     }
 
-    pub(crate) const fn new(version: u64, key: Vec<u8>, what: What) -> Self {
+    pub(crate) const fn new(version: u64, key: Vec<u8>, what: EventKind) -> Self {
         Self { version, key, what, place: Place(None) }
     }
 }
 
-/// The kind of change to a key; also available as [`EventKind`](crate::EventKind).
+/// The kind of change to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum What {
+pub enum EventKind {
     /// It was set to this value. If a long value has already left the history, only its length
     /// remains.
     Set(Content),
@@ -53,7 +53,7 @@ pub enum What {
     Ended,
 }
 
-impl What {
+impl EventKind {
     /// A one-word name for machine-readable output.
     #[must_use]
     pub const fn name(&self) -> &'static str {
@@ -324,7 +324,7 @@ impl Watch {
 
     /// Fetches the next change's value if it is long. On failure the change stays buffered.
     fn complete_next(&mut self) -> Result<(), StoreError> {
-        let Some(Event { version, key, what: What::Set(content @ Content::Long(_)), place }) =
+        let Some(Event { version, key, what: EventKind::Set(content @ Content::Long(_)), place }) =
             self.buffered.front_mut()
         else {
             return Ok(());
@@ -364,7 +364,7 @@ impl Iterator for Watch {
 /// Records the place of each long value that its key and version may not identify. `events` are all
 /// changes between the two cursors.
 fn place_long_values(events: &mut [Event], from: Cursor, next: Cursor) {
-    let is_long = |event: &Event| matches!(event.what, What::Set(Content::Long(_)));
+    let is_long = |event: &Event| matches!(event.what, EventKind::Set(Content::Long(_)));
     for changes in events.chunk_by_mut(|a, b| a.version == b.version) {
         if !changes.iter().any(is_long) {
             continue;
@@ -458,9 +458,9 @@ fn fetched(answer: Answer<'_>) -> Option<Fetched> {
 
 fn event(Changed { version, key, to }: Changed<'_>) -> Option<Event> {
     let what = match to {
-        Became::Set(shown) => What::Set(shown.into()),
-        Became::Deleted => What::Deleted,
-        Became::Ended => What::Ended,
+        Became::Set(shown) => EventKind::Set(shown.into()),
+        Became::Deleted => EventKind::Deleted,
+        Became::Ended => EventKind::Ended,
         _ => return None,
     };
     Some(Event::new(version, key.to_vec(), what))

@@ -105,7 +105,7 @@ fn values_pages_and_changes_are_read_from_the_store() {
     let first = store.changes_since(b"k/", true, Cursor { version: 1, skip: 0 }, 6).unwrap();
     assert_eq!((first.changes.len(), first.has_more), (6, true));
     let rest = store.changes_since(b"k/", true, first.next, 6).unwrap();
-    let deleted = Event::new(2, b"k/00004".to_vec(), What::Deleted);
+    let deleted = Event::new(2, b"k/00004".to_vec(), EventKind::Deleted);
     assert_eq!(rest.changes.iter().map(Recorded::to_event).collect::<Vec<_>>(), [deleted]);
     assert_eq!((rest.next, rest.has_more), (Cursor { version: 3, skip: 0 }, false));
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use coracle_machines::store::Cursor;
 
 use crate::direct::Recorded;
-use crate::{Content, Event, Store, What};
+use crate::{Content, Event, EventKind, Store};
 
 /// Collected after each round of the member's loop, because a few long values can push a change
 /// out of the history before the feed's thread runs.
@@ -63,7 +63,7 @@ impl Entry {
     pub(super) fn event(&self) -> Arc<Event> {
         let mut event = self.change.to_event();
         if let Some(length) = self.omitted_bytes {
-            event.what = What::Set(Content::Long(length));
+            event.what = EventKind::Set(Content::Long(length));
         }
         Arc::new(event)
     }

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 
 use coracle_machines::store::Cursor;
 
-use crate::{Event, StoreError, What};
+use crate::{Event, EventKind, StoreError};
 
 /// The changes that a watch has yet to return.
 #[derive(Debug)]
@@ -149,7 +149,7 @@ const fn history(version: u64, seen: usize) -> Source {
 }
 
 fn size(event: &Event) -> usize {
-    let value = if let What::Set(content) = &event.what { content.whole() } else { None };
+    let value = if let EventKind::Set(content) = &event.what { content.whole() } else { None };
     size_of::<Event>() + event.key.len() + value.map_or(0, <[u8]>::len)
 }
 
@@ -201,7 +201,7 @@ mod tests {
                     inbox.fall_back(version);
                 }
                 for number in 0..changes {
-                    let what = What::Set(Content::Whole(vec![0; 1000]));
+                    let what = EventKind::Set(Content::Whole(vec![0; 1000]));
                     let event = Arc::new(Event::new(version, number.to_string().into(), what));
                     if !is_missed {
                         inbox.push(&event);

@@ -51,9 +51,9 @@ pub enum Next {
     Nothing,
 }
 
-/// The status of a contender; also available as [`LockStatus`](super::LockStatus).
+/// The status of a contender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stand {
+pub enum LockStatus {
     /// It has no place in line yet, or does not know its position.
     Coming,
     /// The store refused its place, or the marker that opens the lock. It will retry.
@@ -72,7 +72,7 @@ pub enum Stand {
     /// It holds the lock.
     Held(Held),
     /// It held the lock and has lost it for good.
-    Lost(Why),
+    Lost(LossReason),
     /// It has given up its place.
     Left,
 }
@@ -89,9 +89,9 @@ pub struct Held {
     pub until: Duration,
 }
 
-/// Why a lock was lost; also available as [`LossReason`](super::LossReason).
+/// Why a lock was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum LossReason {
     /// No renewal was answered in time.
     Silence,
     /// The cluster expired the lease.
@@ -111,7 +111,7 @@ enum Phase {
     /// It deletes a place that may exist but is no longer wanted.
     Clear(Vec<u8>),
     /// It has lost the lock, and the protected work may still be stopping.
-    Lost(Vec<u8>, Why),
+    Lost(Vec<u8>, LossReason),
     /// It releases this place, and gives up at that time.
     Leave(Vec<u8>, Duration),
     Left,
@@ -216,7 +216,9 @@ impl Contender {
                     self.end_place(why);
                 }
             }
-            (Step::InLine(_), Err(Trouble::FormedAnew), _) => self.end_place(Why::FormedAnew),
+            (Step::InLine(_), Err(Trouble::FormedAnew), _) => {
+                self.end_place(LossReason::FormedAnew);
+            }
             (_, Ok(Reply::Applied(index, response)), _) => {
                 self.on_applied(step, index, response, now);
             }
@@ -257,28 +259,28 @@ impl Contender {
 
     /// The current status.
     #[must_use]
-    pub fn stand(&self, now: Duration) -> Stand {
+    pub fn stand(&self, now: Duration) -> LockStatus {
         match &self.phase {
-            _ if self.is_leaving => Stand::Left,
+            _ if self.is_leaving => LockStatus::Left,
             Phase::Begin | Phase::Join(..) | Phase::Clear(_) => {
-                self.refused.map_or(Stand::Coming, Stand::Refused)
+                self.refused.map_or(LockStatus::Coming, LockStatus::Refused)
             }
             Phase::InLine(place) => place.stand(now),
-            Phase::Lost(_, why) => Stand::Lost(*why),
-            Phase::Leave(..) | Phase::Left => Stand::Left,
+            Phase::Lost(_, why) => LockStatus::Lost(*why),
+            Phase::Leave(..) | Phase::Left => LockStatus::Left,
         }
     }
 
     fn expire(&mut self, now: Duration) {
         if let Phase::InLine(place) = &self.phase
-            && let Stand::Lost(why) = place.stand(now)
+            && let LockStatus::Lost(why) = place.stand(now)
         {
             self.end_place(why);
         }
     }
 
     /// A holder has lost the lock; a waiter queues again.
-    fn end_place(&mut self, why: Why) {
+    fn end_place(&mut self, why: LossReason) {
         let phase = mem::replace(&mut self.phase, Phase::Begin);
         self.phase = match phase {
             Phase::InLine(place) if place.holds() => Phase::Lost(place.into_key(), why),

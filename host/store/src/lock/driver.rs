@@ -9,7 +9,7 @@ use coracle_machines::store::Response;
 use coracle_server::{Failure, Session};
 
 use super::state::State;
-use super::{Ask, Contender, Next, Question, Reply, Stand, Trouble, agreed_date};
+use super::{Ask, Contender, LockStatus, Next, Question, Reply, Trouble, agreed_date};
 use crate::StoreError;
 use crate::client::read_bytes;
 use crate::shared::Shared;
@@ -80,7 +80,7 @@ impl Driver {
 
     /// The current status. Its times are readings of the session's clock.
     #[must_use]
-    pub fn stand(&self) -> Stand {
+    pub fn stand(&self) -> LockStatus {
         let now = self.session.now();
         self.shared.lock().stand(now)
     }
@@ -130,7 +130,7 @@ impl Driver {
             Ask::Query(query) => {
                 answer = read_bytes(&mut self.session, &query, |bytes| Some(bytes.to_vec()));
                 match &answer {
-                    Ok(bytes) => match (self.session.world(), postcard::from_bytes(bytes)) {
+                    Ok(bytes) => match (self.session.query_epoch(), postcard::from_bytes(bytes)) {
                         (Some(epoch), Ok(answer)) => Ok(Reply::Answered(epoch, answer)),
                         _ => Err(Trouble::Unanswered),
                     },

@@ -9,7 +9,7 @@ use coracle_machines::store::{
     Response, Value,
 };
 
-use super::contender::{AGAIN, Held, MAX_HOLD, RENEWALS, Stand, Why};
+use super::contender::{AGAIN, Held, LockStatus, LossReason, MAX_HOLD, RENEWALS};
 use super::keys::{MARKER, Marker};
 use super::question::{Ask, Reply};
 use crate::Key;
@@ -130,18 +130,22 @@ impl InLine {
         }
     }
 
-    pub(super) fn stand(&self, now: Duration) -> Stand {
+    pub(super) fn stand(&self, now: Duration) -> LockStatus {
         if let (Goal::Hold(token), Some(since)) = (&self.goal, self.renewed) {
             let held = Held { token: *token, since, until: self.until(since) };
-            return if now < held.until { Stand::Held(held) } else { Stand::Lost(Why::Silence) };
+            return if now < held.until {
+                LockStatus::Held(held)
+            } else {
+                LockStatus::Lost(LossReason::Silence)
+            };
         }
         match (self.refused, self.ahead) {
-            (Some(refusal), _) => Stand::Refused(refusal),
+            (Some(refusal), _) => LockStatus::Refused(refusal),
             (None, _) if now < self.closed_until => {
-                Stand::Closed { longest: self.closed_until.saturating_sub(now) }
+                LockStatus::Closed { longest: self.closed_until.saturating_sub(now) }
             }
-            (None, None | Some(0)) => Stand::Coming,
-            (None, Some(ahead)) => Stand::Waiting { ahead },
+            (None, None | Some(0)) => LockStatus::Coming,
+            (None, Some(ahead)) => LockStatus::Waiting { ahead },
         }
     }
 
@@ -180,11 +184,11 @@ impl InLine {
         reply: Reply<'_>,
         sent: Duration,
         now: Duration,
-    ) -> Result<(), Why> {
+    ) -> Result<(), LossReason> {
         match (topic, reply) {
             (_, Reply::Answered(epoch, answer)) => {
                 if *self.epoch.get_or_insert(epoch) != epoch {
-                    return Err(Why::FormedAnew);
+                    return Err(LossReason::FormedAnew);
                 }
                 match topic {
                     Topic::Renewal => self.on_renewal(&answer, sent),
@@ -224,18 +228,18 @@ impl InLine {
         }
     }
 
-    fn on_renewal(&mut self, answer: &Answer<'_>, sent: Duration) -> Result<(), Why> {
+    fn on_renewal(&mut self, answer: &Answer<'_>, sent: Duration) -> Result<(), LossReason> {
         match answer {
             Answer::Lease(Some(_)) => {
                 self.renewed = Some(sent);
                 self.renew_at = sent.saturating_add(self.span / RENEWALS);
                 Ok(())
             }
-            _ => Err(Why::Ended),
+            _ => Err(LossReason::Ended),
         }
     }
 
-    fn on_answer(&mut self, answer: &Answer<'_>, now: Duration) -> Result<(), Why> {
+    fn on_answer(&mut self, answer: &Answer<'_>, now: Duration) -> Result<(), LossReason> {
         match (&mut self.goal, answer) {
             (Goal::Count(count), Answer::Keys { is_last, keys, .. }) => {
                 count.add(keys, &self.key, self.version);
@@ -264,10 +268,10 @@ impl InLine {
 
     /// Acts on the whole queue. Places ahead can only disappear between pages, so if none was
     /// found, there is none.
-    fn decide(&mut self, now: Duration) -> Result<(), Why> {
+    fn decide(&mut self, now: Duration) -> Result<(), LossReason> {
         let Goal::Count(count) = &mut self.goal else { return Ok(()) };
         if !count.is_there {
-            return Err(Why::Ended);
+            return Err(LossReason::Ended);
         }
         self.ahead = Some(count.ahead);
         self.ask_at = now;

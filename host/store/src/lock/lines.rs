@@ -17,13 +17,13 @@ pub struct Line {
     /// yet.
     pub is_open: bool,
     /// The places, in order.
-    pub places: Vec<Standing>,
+    pub places: Vec<QueueEntry>,
 }
 
-/// One place in a queue; also available as [`QueueEntry`](super::QueueEntry).
+/// One place in a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Standing {
+pub struct QueueEntry {
     /// Its description.
     pub who: String,
     /// The token that it has, or will have, as the holder.
@@ -44,7 +44,7 @@ impl Client {
             .items
             .iter()
             .map(|it| (&*it.key, it.value.whole().unwrap_or_default(), it.version));
-        Ok(group(places, marker.unwrap_or_default(), self.session().world()))
+        Ok(group(places, marker.unwrap_or_default(), self.session().query_epoch()))
     }
 
     /// Releases the places that a dead contender has left in a lock's queue, before they expire.
@@ -86,12 +86,12 @@ fn group<'a>(
     marker: Marker,
     epoch: Option<Epoch>,
 ) -> Vec<Line> {
-    let mut lines: BTreeMap<&str, BTreeMap<_, Standing>> = BTreeMap::new();
+    let mut lines: BTreeMap<&str, BTreeMap<_, QueueEntry>> = BTreeMap::new();
     for (key, who, version) in places {
         let Some(name) = name_of(key) else { continue };
         let (who, token) =
             (String::from_utf8_lossy(who).into(), marker.base.saturating_add(version));
-        lines.entry(name).or_default().insert((version, key), Standing { who, token });
+        lines.entry(name).or_default().insert((version, key), QueueEntry { who, token });
     }
     let is_open = epoch == Some(marker.epoch);
     let lines = lines.into_iter().map(|(name, places)| Line {

@@ -10,7 +10,9 @@ use coracle_machines::store::Query;
 use coracle_server::{Failure, Submission};
 
 use super::keys::Marker;
-use super::{Ask, Claim, Contender, MAX_HOLD, Next, Question, Reply, Stand, Trouble, Wish, now};
+use super::{
+    Ask, Claim, Contender, LockOptions, LockStatus, MAX_HOLD, Next, Question, Reply, Trouble, now,
+};
 use crate::client::encode;
 use crate::{LocalClient, StoreError};
 
@@ -41,7 +43,7 @@ impl LocalClient {
     pub async fn lock_driver(
         &self,
         name: &str,
-        wish: &Wish,
+        wish: &LockOptions,
     ) -> Result<Option<LocalDriver>, StoreError> {
         let failure = |error| Failure::Refused(format!("no random number for the lock: {error}"));
         let contender = wish.contender(name, getrandom::u64().map_err(failure)?)?;
@@ -91,14 +93,15 @@ impl LocalDriver {
 
     /// The current status.
     #[must_use]
-    pub fn stand(&self) -> Stand {
+    pub fn stand(&self) -> LockStatus {
         self.contender.stand(now())
     }
 
     /// The claim with which any client can renew the lock, if it is held.
     #[must_use]
     pub fn claim(&self) -> Option<Claim> {
-        let (key, _) = self.contender.place().filter(|_| matches!(self.stand(), Stand::Held(_)))?;
+        let (key, _) =
+            self.contender.place().filter(|_| matches!(self.stand(), LockStatus::Held(_)))?;
         Claim::of(key, self.epoch)
     }
 

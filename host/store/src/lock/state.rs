@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use super::{Contender, Stand, Why};
+use super::{Contender, LockStatus, LossReason};
 
 /// The status of a place, and the program's requests.
 #[derive(Debug)]
 pub(super) struct State {
-    stand: Stand,
+    stand: LockStatus,
     /// The status last returned to the program.
-    told: Option<Stand>,
+    told: Option<LockStatus>,
     /// The key and version of the place.
     place: Option<(Vec<u8>, u64)>,
     /// The key and version of the place ahead, to be watched.
@@ -28,7 +28,7 @@ pub(super) struct State {
 
 impl Default for State {
     fn default() -> Self {
-        let stand = Stand::Coming;
+        let stand = LockStatus::Coming;
         Self {
             stand,
             told: Some(stand),
@@ -45,11 +45,11 @@ impl Default for State {
 
 impl State {
     /// The status, if it differs from the last one returned.
-    pub(super) fn news(&mut self, now: Duration) -> Option<Stand> {
+    pub(super) fn news(&mut self, now: Duration) -> Option<LockStatus> {
         let stand = self.stand(now);
         // A shrinking wait is not a change.
         let is_old = match (stand, self.told) {
-            (Stand::Closed { .. }, Some(Stand::Closed { .. })) => true,
+            (LockStatus::Closed { .. }, Some(LockStatus::Closed { .. })) => true,
             (stand, told) => told == Some(stand),
         };
         self.told = Some(stand);
@@ -57,12 +57,12 @@ impl State {
     }
 
     /// The current status. A loss is final.
-    pub(super) fn stand(&mut self, now: Duration) -> Stand {
+    pub(super) fn stand(&mut self, now: Duration) -> LockStatus {
         if self.is_over() {
-            return Stand::Left;
+            return LockStatus::Left;
         }
         if self.expires() <= now {
-            self.stand = Stand::Lost(Why::Silence);
+            self.stand = LockStatus::Lost(LossReason::Silence);
         }
         self.stand
     }
@@ -74,14 +74,14 @@ impl State {
     /// When the lock is lost without another renewal.
     pub(super) const fn expires(&self) -> Duration {
         match &self.stand {
-            Stand::Held(held) if !self.is_over() => held.until,
+            LockStatus::Held(held) if !self.is_over() => held.until,
             _ => Duration::MAX,
         }
     }
 
     /// The key and version of the place, while it holds the lock.
     pub(super) fn held_place(&mut self, now: Duration) -> Option<(Vec<u8>, u64)> {
-        if let Stand::Held(_) = self.stand(now) { self.place.clone() } else { None }
+        if let LockStatus::Held(_) = self.stand(now) { self.place.clone() } else { None }
     }
 
     /// How long requests have gone unanswered.
@@ -93,7 +93,7 @@ impl State {
         let owned = |(key, version): (&[u8], u64)| (key.to_vec(), version);
         self.place = contender.place().map(owned);
         self.before = contender.before().map(owned);
-        if !matches!(self.stand(now), Stand::Lost(_)) {
+        if !matches!(self.stand(now), LockStatus::Lost(_)) {
             self.stand = contender.stand(now);
         }
     }

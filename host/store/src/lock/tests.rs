@@ -8,7 +8,9 @@ use std::time::Duration;
 use coracle_machines::Refusal;
 use coracle_machines::store::Capacity;
 
-use super::{Ask, Contender, LONGEST_HOLD, MAX_HOLD, MIN_HOLD, Next, Stand, Trouble, Why};
+use super::{
+    Ask, Contender, LONGEST_HOLD, LockStatus, LossReason, MAX_HOLD, MIN_HOLD, Next, Trouble,
+};
 use crate::STANDARD_CAPACITY;
 use cluster::{Cluster, Fate, carry};
 
@@ -23,7 +25,7 @@ fn contender(name: &str, random: u64) -> Contender {
 fn until(
     cluster: &mut Cluster,
     contenders: &mut [Contender],
-    is_it: impl Fn(&Stand) -> bool,
+    is_it: impl Fn(&LockStatus) -> bool,
 ) -> usize {
     for _ in 0..100_000 {
         let mut pause = Duration::from_secs(1);
@@ -48,7 +50,7 @@ fn until(
 /// Gives a place up, and waits until that is done.
 fn leave(cluster: &mut Cluster, contender: &mut Contender) {
     contender.leave();
-    assert_eq!(contender.stand(cluster.now), Stand::Left);
+    assert_eq!(contender.stand(cluster.now), LockStatus::Left);
     for _ in 0..100 {
         match contender.next(cluster.now) {
             Next::Ask(question) => carry(cluster, contender, &question, Fate::Answered),
@@ -59,12 +61,12 @@ fn leave(cluster: &mut Cluster, contender: &mut Contender) {
     panic!("it does not leave: {contender:?}");
 }
 
-fn holds(stand: &Stand) -> bool {
-    matches!(stand, Stand::Held(_))
+fn holds(stand: &LockStatus) -> bool {
+    matches!(stand, LockStatus::Held(_))
 }
 
 fn token(contender: &Contender, now: Duration) -> u64 {
-    let Stand::Held(held) = contender.stand(now) else { panic!("{:?}", contender.stand(now)) };
+    let LockStatus::Held(held) = contender.stand(now) else { panic!("{:?}", contender.stand(now)) };
     held.token
 }
 
@@ -74,7 +76,7 @@ fn the_first_that_comes_is_served_first_though_the_line_has_many_pages() {
     let mut all: Vec<_> = (0..60).map(|random| contender("a lock", random * 7919)).collect();
     // One after the other stands in line.
     for place in 0..all.len() {
-        let stands = |stand: &Stand| !matches!(stand, Stand::Coming);
+        let stands = |stand: &LockStatus| !matches!(stand, LockStatus::Coming);
         until(&mut cluster, &mut all[place..=place], stands);
     }
     let mut last = 0;
@@ -120,12 +122,12 @@ fn a_place_that_has_vanished_is_taken_anew_and_a_lock_is_lost() {
     let mut cluster = Cluster::new(STANDARD_CAPACITY);
     let mut both = [contender("a lock", 1), contender("a lock", 2)];
     until(&mut cluster, &mut both[..1], holds);
-    until(&mut cluster, &mut both[1..], |stand| *stand == Stand::Waiting { ahead: 1 });
+    until(&mut cluster, &mut both[1..], |stand| *stand == LockStatus::Waiting { ahead: 1 });
     // Both machines sleep for longer than their leases last.
     cluster.pass(SPAN * 3);
-    assert_eq!(both[0].stand(cluster.now), Stand::Lost(Why::Silence));
+    assert_eq!(both[0].stand(cluster.now), LockStatus::Lost(LossReason::Silence));
     assert_eq!(until(&mut cluster, &mut both, holds), 1);
-    assert_eq!(both[0].stand(cluster.now), Stand::Lost(Why::Silence), "for good");
+    assert_eq!(both[0].stand(cluster.now), LockStatus::Lost(LossReason::Silence), "for good");
     leave(&mut cluster, &mut both[0]);
     assert!(holds(&both[1].stand(cluster.now)));
 }
@@ -156,12 +158,12 @@ fn a_cluster_that_was_formed_anew_grants_nothing_while_a_holder_may_count_on_it(
                 // A shorter lock opens the epoch for its like before that.
                 until(&mut cluster, &mut [contender("another lock", 3)], holds);
             }
-            if let Stand::Held(held) = before {
+            if let LockStatus::Held(held) = before {
                 assert_eq!(until(&mut cluster, &mut both[1..], holds), 0);
                 assert!(cluster.now > held.until, "{asked}");
                 assert!(token(&both[1], cluster.now) > held.token);
                 let lost = both[0].stand(cluster.now);
-                assert_eq!(lost, Stand::Lost(Why::Silence), "{asked}");
+                assert_eq!(lost, LockStatus::Lost(LossReason::Silence), "{asked}");
             } else {
                 until(&mut cluster, &mut both, holds);
                 assert!(cluster.now - formed >= span, "{asked}");
@@ -179,7 +181,7 @@ fn a_short_span_waits_for_the_longer_span_of_an_earlier_epoch() {
         until(&mut cluster, &mut old, holds);
         cluster.form_anew(keeps_keys);
         until(&mut cluster, &mut [Contender::new("a lock", "", 2, MIN_HOLD).unwrap()], holds);
-        assert_eq!(old[0].stand(cluster.now), Stand::Lost(Why::Silence));
+        assert_eq!(old[0].stand(cluster.now), LockStatus::Lost(LossReason::Silence));
     }
 }
 
@@ -230,7 +232,7 @@ fn a_long_lock_stays_closed_for_its_span_though_short_ones_are_open() {
     until(&mut cluster, &mut [contender("another lock", 1)], holds);
     let formed = cluster.now;
     let mut long = [contender("a lock", 2).with_long_span(LONG)];
-    until(&mut cluster, &mut long, |stand| matches!(stand, Stand::Closed { .. }));
+    until(&mut cluster, &mut long, |stand| matches!(stand, LockStatus::Closed { .. }));
     until(&mut cluster, &mut long, holds);
     assert!(cluster.now - formed >= LONG - SPAN * 2, "{:?}", cluster.now - formed);
 }
@@ -242,7 +244,7 @@ fn a_holder_learns_that_the_cluster_was_formed_anew() {
         let mut one = [contender("a lock", 1)];
         until(&mut cluster, &mut one, holds);
         cluster.form_anew(keeps_keys);
-        until(&mut cluster, &mut one, |stand| *stand == Stand::Lost(Why::FormedAnew));
+        until(&mut cluster, &mut one, |stand| *stand == LockStatus::Lost(LossReason::FormedAnew));
         // It gives the place up that a survivor may have kept.
         leave(&mut cluster, &mut one[0]);
         assert_eq!(cluster.places(), 0);
@@ -289,7 +291,7 @@ fn a_lock_is_counted_on_from_when_its_renewal_was_sent() {
     let sent = cluster.now;
     cluster.delay = Duration::from_secs(3);
     carry(&mut cluster, one, &question, Fate::Answered);
-    let Stand::Held(held) = one.stand(cluster.now) else { panic!("it was renewed") };
+    let LockStatus::Held(held) = one.stand(cluster.now) else { panic!("it was renewed") };
     assert_eq!((held.since, held.until), (sent, sent + SPAN / 100 * 98));
     assert_eq!(cluster.now, sent + cluster.delay);
 
@@ -297,7 +299,7 @@ fn a_lock_is_counted_on_from_when_its_renewal_was_sent() {
     let Next::Ask(question) = one.next(cluster.now) else { panic!("it is late") };
     cluster.delay = Duration::from_secs(8);
     carry(&mut cluster, one, &question, Fate::Answered);
-    assert_eq!(one.stand(cluster.now), Stand::Lost(Why::Silence));
+    assert_eq!(one.stand(cluster.now), LockStatus::Lost(LossReason::Silence));
 }
 
 #[test]
@@ -305,7 +307,7 @@ fn a_full_store_refuses_a_place_and_is_asked_again() {
     let mut cluster = Cluster::new(Capacity { keys: 3, bytes: 1000 });
     ["a", "b", "c"].into_iter().for_each(|key| cluster.set(key));
     let mut one = [contender("a lock", 1)];
-    let refused = Stand::Refused(Refusal::TooManyKeys);
+    let refused = LockStatus::Refused(Refusal::TooManyKeys);
     until(&mut cluster, &mut one, |stand| *stand == refused);
     ["a", "b"].into_iter().for_each(|key| cluster.delete(key));
     until(&mut cluster, &mut one, holds);

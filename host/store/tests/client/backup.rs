@@ -13,7 +13,7 @@ use coracle_machines::store::{
 use coracle_machines::{Machine, Number, Slot};
 use coracle_server::address::loopback;
 use coracle_server::{Handle, Restore, Server, ThreadMachine};
-use coracle_store::lock::{Stand, Wish};
+use coracle_store::lock::{LockOptions, LockStatus};
 use coracle_store::{Backup, Change, Client, Key, Life, STANDARD_CAPACITY, Store};
 use coracle_udp::members::{Trio, lossy};
 use coracle_udp::waiting::{PATIENCE, SetOnDrop, until};
@@ -169,9 +169,10 @@ fn a_store_at_its_default_limit_is_backed_up_whole() {
 }
 
 fn token(client: &mut Client) -> u64 {
-    let place = client.stand_in_line("lamp", &Wish::new().span(Duration::from_secs(3))).unwrap();
+    let place =
+        client.stand_in_line("lamp", &LockOptions::new().span(Duration::from_secs(3))).unwrap();
     loop {
-        if let Stand::Held(held) = place.next(PATIENCE).unwrap() {
+        if let LockStatus::Held(held) = place.next(PATIENCE).unwrap() {
             place.leave();
             return held.token;
         }

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Lines};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use coracle_store::lock::{Held, MAX_HOLD, Place, Stand, Why, Wish};
+use coracle_store::lock::{Held, LockOptions, LockStatus, LossReason, MAX_HOLD, Place};
 use coracle_store::{Change, Life, StoreError};
 use coracle_udp::Stopwatch;
 
@@ -13,31 +13,31 @@ use crate::cluster::Cluster;
 const SOON: Duration = Duration::from_secs(20);
 
 fn stand(cluster: &Cluster, name: &str, who: &str) -> Place {
-    let wish = Wish::new().who(who).span(Duration::from_secs(3));
+    let wish = LockOptions::new().who(who).span(Duration::from_secs(3));
     cluster.client().stand_in_line(name, &wish).unwrap()
 }
 
 fn held(place: &Place) -> Held {
     loop {
         match place.next(SOON) {
-            Some(Stand::Held(held)) => return held,
-            Some(Stand::Closed { .. } | Stand::Waiting { .. }) => {}
+            Some(LockStatus::Held(held)) => return held,
+            Some(LockStatus::Closed { .. } | LockStatus::Waiting { .. }) => {}
             other => panic!("{other:?}"),
         }
     }
 }
 
 fn waits(place: &Place, ahead: usize) {
-    assert_eq!(place.next(SOON), Some(Stand::Waiting { ahead }));
+    assert_eq!(place.next(SOON), Some(LockStatus::Waiting { ahead }));
 }
 
 #[test]
 fn a_lock_goes_from_one_to_the_next_at_once() {
     let started = Instant::now();
     let cluster = Cluster::start();
-    let wish = Wish::new().who("ann");
+    let wish = LockOptions::new().who("ann");
     let mut ann = cluster.client().stand_in_line("lamp", &wish).unwrap();
-    let Some(Stand::Closed { longest }) = ann.next(SOON) else { panic!("{:?}", ann.stand()) };
+    let Some(LockStatus::Closed { longest }) = ann.next(SOON) else { panic!("{:?}", ann.stand()) };
     assert!(longest > MAX_HOLD / 2, "{longest:?}");
     let mut token = held(&ann).token;
     assert!(started.elapsed() >= MAX_HOLD);
@@ -76,7 +76,7 @@ fn a_holder_and_the_line_outlive_a_leader() {
     let who: Vec<&str> = lines[0].places.iter().map(|place| &*place.who).collect();
     assert_eq!(who, ["ann", "bob", "eve"]);
     assert!(lines.iter().all(|line| line.is_open));
-    let Stand::Held(now) = ann.stand() else { panic!("{:?}", ann.stand()) };
+    let LockStatus::Held(now) = ann.stand() else { panic!("{:?}", ann.stand()) };
     assert_eq!(lines[0].places[0].token, now.token);
     assert_eq!(cluster.client().lines(Some("other")).unwrap(), lines[1..]);
     assert!(cluster.client().list("", |_| {}).unwrap().items.is_empty(), "they are hidden");
@@ -112,9 +112,9 @@ fn a_lock_is_lost_when_the_cluster_was_formed_anew() {
     cluster.restart();
     loop {
         match ann.next(SOON) {
-            Some(Stand::Held(_)) => {}
+            Some(LockStatus::Held(_)) => {}
             // A cluster needs some time to form.
-            Some(Stand::Lost(Why::FormedAnew | Why::Silence)) => break,
+            Some(LockStatus::Lost(LossReason::FormedAnew | LossReason::Silence)) => break,
             other => panic!("{other:?}"),
         }
     }
@@ -135,7 +135,7 @@ fn the_first_token_follows_most_members_clocks_and_not_the_clients() {
     let cluster = Cluster::with_clocks(Some(clocks));
     // It knows only the member whose clock is wrong.
     let mut client = crate::cluster::client(&cluster.addresses[..1]);
-    let place = client.stand_in_line("lamp", &Wish::new()).unwrap();
+    let place = client.stand_in_line("lamp", &LockOptions::new()).unwrap();
     assert_eq!(held(&place).token >> 20, DATE);
     (0..3).for_each(|member| cluster.kill(member));
     place.abandon();
@@ -145,7 +145,7 @@ fn the_first_token_follows_most_members_clocks_and_not_the_clients() {
 fn the_lease_of_a_lock_cannot_be_revoked() {
     let cluster = Cluster::start();
     let ann = stand(&cluster, "lamp", "ann");
-    assert!(matches!(ann.next(SOON), Some(Stand::Closed { .. } | Stand::Held(_))));
+    assert!(matches!(ann.next(SOON), Some(LockStatus::Closed { .. } | LockStatus::Held(_))));
     let mut client = cluster.client();
     let key = client.list("\0lock\0", |_| {}).unwrap().items.remove(0).key;
     let found = client.read(&key).unwrap().unwrap();

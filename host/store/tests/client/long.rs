@@ -8,7 +8,7 @@ use coracle_machines::store::MAX_VALUE_BYTES;
 use coracle_server::decode_token;
 use coracle_server::limits::COMMAND_BYTES;
 use coracle_store::{
-    Applied, Change, Client, Refusal, STANDARD_CAPACITY, Store, StoreError, What, direct,
+    Applied, Change, Client, EventKind, Refusal, STANDARD_CAPACITY, Store, StoreError, direct,
 };
 
 use crate::cluster::{Cluster, Loss};
@@ -54,7 +54,7 @@ fn a_value_of_1_mib_is_set_without_uploads_and_read_listed_and_watched() {
     assert!(client.value("long").unwrap() == Some(value.clone()));
     assert!(client.list("", |_| {}).unwrap().items[0].value.whole() == Some(&value[..]));
     assert_eq!(client.page("", None, 5).unwrap().items[0].value.whole(), None);
-    let (_, What::Set(content)) = next(&mut watch) else { panic!("it was set") };
+    let (_, EventKind::Set(content)) = next(&mut watch) else { panic!("it was set") };
     assert!(content.whole() == Some(&value[..]));
     let twice = client.change(&change.if_value("long", value)).unwrap_err();
     assert!(matches!(twice, StoreError::TooLong { limit: COMMAND_BYTES, .. }), "{twice:?}");
@@ -81,7 +81,7 @@ fn a_transaction_is_limited_by_its_size_alone_and_a_watcher_sees_a_prefix_delete
     let deletion = Change::new().delete_prefix("k/").set("k/new", "");
     assert_eq!(client.change(&deletion).unwrap().deleted, Some(9000));
     for number in 0..9000 {
-        assert_eq!(next(&mut watch), (key(number), What::Deleted));
+        assert_eq!(next(&mut watch), (key(number), EventKind::Deleted));
     }
     assert_eq!(next(&mut watch), ("k/new".to_owned(), crate::whole("")));
 }

@@ -21,17 +21,18 @@ use coracle_machines::Number;
 use coracle_server::address::loopback;
 use coracle_server::{Failure, Server};
 use coracle_store::{
-    Change, Content, Cursor, STANDARD_CAPACITY, Store, StoreError, Watch, What, health, lease_index,
+    Change, Content, Cursor, EventKind, STANDARD_CAPACITY, Store, StoreError, Watch, health,
+    lease_index,
 };
 use coracle_udp::waiting::SetOnDrop;
 
-fn next(watch: &mut Watch) -> (String, What) {
+fn next(watch: &mut Watch) -> (String, EventKind) {
     let event = watch.next_within(Duration::from_secs(30)).unwrap().expect("nothing has changed");
     (String::from_utf8(event.key).unwrap(), event.what)
 }
 
-fn whole(value: &str) -> What {
-    What::Set(Content::Whole(value.into()))
+fn whole(value: &str) -> EventKind {
+    EventKind::Set(Content::Whole(value.into()))
 }
 
 #[test]
@@ -131,11 +132,11 @@ fn watchers_and_leases_outlive_a_leader() {
     }
     for expected in 1..=number {
         assert_eq!(next(&mut watch), ("counter".to_owned(), whole(&expected.to_string())));
-        assert_eq!(next(&mut watch), ("counter".to_owned(), What::Deleted));
+        assert_eq!(next(&mut watch), ("counter".to_owned(), EventKind::Deleted));
     }
     assert_eq!(client.value("mine"), Ok(Some(b"1".to_vec())));
     lease.release();
-    assert_eq!(next(&mut watch), ("mine".to_owned(), What::Deleted));
+    assert_eq!(next(&mut watch), ("mine".to_owned(), EventKind::Deleted));
     assert_eq!(client.value("mine"), Ok(None));
 }
 
@@ -187,7 +188,7 @@ fn a_watcher_goes_on_from_a_list_or_learns_that_it_cannot() {
     assert_eq!(next(&mut watch), ("a/2".to_owned(), whole("2")));
     let mut again = client.watch("a/", true, Some(watch.next_cursor())).unwrap();
     assert_eq!(next(&mut again), ("a/2".to_owned(), whole("2")), "in the middle of a version");
-    assert_eq!(next(&mut watch), ("a/1".to_owned(), What::Deleted));
+    assert_eq!(next(&mut watch), ("a/1".to_owned(), EventKind::Deleted));
     let mut again = client.watch("a/", true, Some(watch.next_cursor())).unwrap();
     assert_eq!(again.next_within(Duration::from_millis(100)), Ok(None));
 
@@ -288,7 +289,7 @@ fn the_keys_of_a_program_that_is_gone_end_after_the_span_of_its_lease() {
     let mut watch = client.watch("leader", false, None).unwrap();
     let renewed = Instant::now();
     let until = client.renew(lease).unwrap().unwrap();
-    assert_eq!(next(&mut watch), ("leader".to_owned(), What::Ended));
+    assert_eq!(next(&mut watch), ("leader".to_owned(), EventKind::Ended));
     assert!(until.left().is_zero());
     let lasted = renewed.elapsed();
     assert!(lasted >= Duration::from_secs(3), "{lasted:?}");

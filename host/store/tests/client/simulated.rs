@@ -28,8 +28,8 @@ mod world;
 use std::time::Duration;
 
 use coracle_server::Transport;
-use coracle_store::lock::{Driver, Stand, Wish};
-use coracle_store::{Change, Store, What};
+use coracle_store::lock::{Driver, LockOptions, LockStatus};
+use coracle_store::{Change, EventKind, Store};
 
 use world::{Cluster, Machine};
 
@@ -37,7 +37,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const SPAN: Duration = Duration::from_secs(10);
 
 fn contender<M: Machine>(cluster: &Cluster<M>, name: &str) -> Driver {
-    cluster.client().lock_driver(name, &Wish::new().who("a server").span(SPAN)).unwrap().0
+    cluster.client().lock_driver(name, &LockOptions::new().who("a server").span(SPAN)).unwrap().0
 }
 
 /// Steps the drivers for this long.
@@ -51,7 +51,7 @@ fn drive<M: Machine>(cluster: &Cluster<M>, drivers: &mut [&mut Driver], duration
 }
 
 fn token(driver: &Driver) -> Option<u64> {
-    if let Stand::Held(held) = driver.stand() { Some(held.token) } else { None }
+    if let LockStatus::Held(held) = driver.stand() { Some(held.token) } else { None }
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn a_lease_is_kept_and_its_expiry_watched_on_the_sessions_clock() {
         assert_eq!(watch.next_within(keeper.step().unwrap()), Ok(None));
     }
     assert!((2 * SPAN..3 * SPAN).contains(&cluster.now().saturating_sub(start)));
-    assert_eq!(watch.next_within(SPAN).unwrap().map(|event| event.what), Some(What::Ended));
+    assert_eq!(watch.next_within(SPAN).unwrap().map(|event| event.what), Some(EventKind::Ended));
     assert_eq!((keeper.left(), keeper.step()), (Duration::ZERO, None));
 }
 
@@ -79,9 +79,9 @@ fn a_watcher_wakes_the_next_in_line_and_the_run_repeats_exactly() {
         first.set_date(SECOND * 1_000_000);
         drive(&cluster, &mut [&mut first], SECOND);
         let (mut second, watcher) =
-            cluster.client().lock_driver("db", &Wish::new().who("b")).unwrap();
+            cluster.client().lock_driver("db", &LockOptions::new().who("b")).unwrap();
         drive(&cluster, &mut [&mut first, &mut second], SPAN);
-        assert_eq!(second.stand(), Stand::Waiting { ahead: 1 });
+        assert_eq!(second.stand(), LockStatus::Waiting { ahead: 1 });
         let earlier = token(&first).unwrap();
         first.leave();
         while first.step().is_some() {}

@@ -5,7 +5,7 @@ use std::time::Duration;
 use coracle::{Checksum, Client, ClientEvent, ClientOptions, ClusterId, Outcome, Server, Ticks};
 use coracle_machines::store::{Answer, Response};
 use coracle_sim::chance::Chance;
-use coracle_store::lock::{Ask, Contender, Held, Next, Question, Reply, Stand, Trouble};
+use coracle_store::lock::{Ask, Contender, Held, LockStatus, Next, Question, Reply, Trouble};
 use rand_core::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 
@@ -147,13 +147,13 @@ impl Holder {
     #[must_use]
     pub fn is_in_line(&self, now: u64) -> bool {
         match self.contender.stand(Duration::from_micros(self.clock.shows(now))) {
-            Stand::Waiting { .. } => true,
-            Stand::Held(_) => self.runs(now),
-            Stand::Coming
-            | Stand::Refused(_)
-            | Stand::Closed { .. }
-            | Stand::Lost(_)
-            | Stand::Left => false,
+            LockStatus::Waiting { .. } => true,
+            LockStatus::Held(_) => self.runs(now),
+            LockStatus::Coming
+            | LockStatus::Refused(_)
+            | LockStatus::Closed { .. }
+            | LockStatus::Lost(_)
+            | LockStatus::Left => false,
         }
     }
 
@@ -169,7 +169,7 @@ impl Holder {
     #[must_use]
     pub fn ahead(&self, now: u64) -> Option<usize> {
         match self.contender.stand(Duration::from_micros(self.clock.shows(now))) {
-            Stand::Waiting { ahead } => Some(ahead),
+            LockStatus::Waiting { ahead } => Some(ahead),
             _ => None,
         }
     }
@@ -358,25 +358,25 @@ impl Holder {
     fn see_lock(&mut self, now: u64, shown: u64, deeds: &mut Vec<Deed>) {
         let stand = self.contender.stand(Duration::from_micros(shown));
         let before = self.held;
-        if let Stand::Held(held) = stand {
+        if let LockStatus::Held(held) = stand {
             self.held = Some(held);
         }
         match (&mut self.command, stand) {
-            (Command::No, Stand::Held(held)) if shown < micros(held.at(60)) => {
+            (Command::No, LockStatus::Held(held)) if shown < micros(held.at(60)) => {
                 let at = now.saturating_add(self.habits.start);
                 self.command =
                     Command::Coming { token: held.token, at, guard: micros(held.at(90)) };
                 deeds.push(Deed::Holds(held.token));
             }
             // The grant came too late to start the command.
-            (Command::No, Stand::Held(_) | Stand::Lost(_)) => {
+            (Command::No, LockStatus::Held(_) | LockStatus::Lost(_)) => {
                 (self.command, self.held) = (Command::Over, None);
                 self.contender.leave();
             }
             (Command::Runs(runs), stand) if !runs.is_ending => {
                 let is_late = before.is_none_or(|held| micros(held.at(60)) <= shown);
                 match stand {
-                    Stand::Held(held) if !is_late => runs.guard = micros(held.at(90)),
+                    LockStatus::Held(held) if !is_late => runs.guard = micros(held.at(90)),
                     _ => {
                         runs.is_ending = true;
                         let grace = now.saturating_add(self.habits.grace);

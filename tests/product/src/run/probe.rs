@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle_store::lock::Stand;
+use coracle_store::lock::LockStatus;
 use coracle_store::{Change, Client, StoreError};
 
 use super::Run;
@@ -62,7 +62,7 @@ impl Run {
         let mut result = None;
         while let Some(delay) = driver.step() {
             let stand = driver.stand();
-            let is_held = matches!(stand, Stand::Held(_));
+            let is_held = matches!(stand, LockStatus::Held(_));
             if result.is_none() && (is_held || self.sim.now() > deadline) {
                 result =
                     Some(is_held.then_some(()).ok_or(format!("the contender stays {stand:?}")));

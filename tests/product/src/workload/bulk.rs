@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coracle_store::{Change, Client, Content, Item, StoreError, What};
+use coracle_store::{Change, Client, Content, EventKind, Item, StoreError};
 
 use super::history::{Read, WriteId};
 use super::registers::{self, KEYS};
@@ -47,8 +47,8 @@ pub(crate) fn mirror(run: &Run) {
                 version = event.version;
             }
             let (before, is_deletion) = match event.what {
-                What::Set(Content::Whole(value)) => (copy.insert(event.key, value), false),
-                What::Deleted => (copy.remove(&event.key), true),
+                EventKind::Set(Content::Whole(value)) => (copy.insert(event.key, value), false),
+                EventKind::Deleted => (copy.remove(&event.key), true),
                 // A long value has left the history.
                 _ => break,
             };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle_store::lock::{Driver, Held, Stand, Wish};
+use coracle_store::lock::{Driver, Held, LockOptions, LockStatus};
 use coracle_store::{Client, StoreError};
 
 use crate::run::Run;
@@ -27,12 +27,13 @@ pub(crate) fn contend(run: &Run) {
         while let Some(delay) = driver.step() {
             let delay = delay.min(Duration::from_secs(1));
             match driver.stand() {
-                Stand::Held(held) if !job.is_zero() => {
+                LockStatus::Held(held) if !job.is_zero() => {
                     claim(run, host, held);
                     job = job.saturating_sub(delay);
                 }
-                Stand::Held(_) | Stand::Lost(_) => {
-                    if matches!(driver.stand(), Stand::Held(_)) && run.claim.get().host == host {
+                LockStatus::Held(_) | LockStatus::Lost(_) => {
+                    if matches!(driver.stand(), LockStatus::Held(_)) && run.claim.get().host == host
+                    {
                         run.claim.set(Claim { until: Duration::ZERO, ..run.claim.get() });
                     }
                     driver.leave();
@@ -53,7 +54,7 @@ pub(crate) fn stand_in_line(
     client: &mut Client,
     name: &str,
 ) -> Result<Driver, StoreError> {
-    let wish = Wish::new().who("a contender").span(6 * run.plan.election());
+    let wish = LockOptions::new().who("a contender").span(6 * run.plan.election());
     let (mut driver, _) = client.lock_driver(name, &wish)?;
     driver.set_date(run.sim.date());
     Ok(driver)

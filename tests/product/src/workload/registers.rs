@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coracle_server::{Failure, decode_token};
-use coracle_store::{Change, Client, StoreError, What, direct};
+use coracle_store::{Change, Client, EventKind, StoreError, direct};
 
 use super::history::{Outcome, Read, Watched, WriteId};
 use crate::run::Run;
@@ -126,7 +126,7 @@ pub(crate) fn watch(run: &Run) {
         loop {
             match watch.next_within(Duration::from_secs(60)) {
                 Ok(Some(event)) => {
-                    let What::Set(content) = &event.what else {
+                    let EventKind::Set(content) = &event.what else {
                         run.sim
                             .fail(format!("a watch saw {event:?}, but nobody deletes registers"));
                     };

@@ -1,7 +1,7 @@
 //! Watches show each change with its own value, and survive history that did not concern them.
 
 use coracle_product::{Sim, Spec};
-use coracle_store::{Change, Content, What};
+use coracle_store::{Change, Content, EventKind};
 
 use crate::{SECOND, hand_to, set, status, trio, two_and_a_witness, until_settled};
 
@@ -16,8 +16,10 @@ fn each_change_of_a_transaction_has_its_own_long_value() {
             (0..40).map(|number| vec![number; 400 + 40 * usize::from(number % 2)]).collect();
         let change = values.iter().fold(Change::new(), |change, it| change.set("k", it.clone()));
         client.change(&change.delete("k")).unwrap();
-        for what in
-            values.into_iter().map(|it| What::Set(Content::Whole(it))).chain([What::Deleted])
+        for what in values
+            .into_iter()
+            .map(|it| EventKind::Set(Content::Whole(it)))
+            .chain([EventKind::Deleted])
         {
             assert_eq!(watch.next().unwrap().unwrap().what, what);
         }
@@ -40,7 +42,7 @@ fn a_watcher_of_a_quiet_key_moves_to_a_server_that_has_caught_up_by_a_snapshot()
             let mut watch = sim.client(&[1, 2]).watch("quiet", false, None).unwrap();
             let watcher = sim.spawn(move || {
                 let event = watch.next().unwrap().unwrap();
-                assert_eq!(event.what, What::Set(Content::Whole(b"second".to_vec())));
+                assert_eq!(event.what, EventKind::Set(Content::Whole(b"second".to_vec())));
             });
             sim.stop(2);
             // Snapshots follow each other faster than the watcher asks.

@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use coracle_machines::store::MAX_PIECE_BYTES;
 use coracle_server::Failure;
 use coracle_store::json::Unmet;
-use coracle_store::{Change, Is, Life, StoreError, Version};
+use coracle_store::{Change, Life, Precondition, StoreError, Version};
 
 use super::change::commit;
 use crate::clients::{Clients, Done, Outcome};
@@ -81,7 +81,7 @@ impl<'a> Guard<'a> {
     }
 
     /// Checks the preconditions against the key, and returns the condition that it is unchanged.
-    async fn evaluate(&self, clients: &Clients) -> Result<Is, Problem> {
+    async fn evaluate(&self, clients: &Clients) -> Result<Precondition, Problem> {
         let (value, epoch) = clients.get(self.key).await?;
         let number = value.as_ref().map(|value| value.details.map_or(0, |(number, _)| number));
         let is_current = |opaque: &[u8]| {
@@ -95,14 +95,14 @@ impl<'a> Guard<'a> {
                 value.filter(|it| it.bytes.len() <= MAX_PIECE_BYTES).map(|it| it.bytes.into());
             return Err(unmet.into());
         }
-        Ok(number.map_or(Is::Absent, |number| Version { number, epoch }.into()))
+        Ok(number.map_or(Precondition::Absent, |number| Version { number, epoch }.into()))
     }
 
     /// The usual preconditions, which the store can check in one round trip.
-    fn as_conditions(&self) -> Option<impl Iterator<Item = Is>> {
+    fn as_conditions(&self) -> Option<impl Iterator<Item = Precondition>> {
         let must = match &self.preconditions.if_match {
             None => None,
-            Some(Field::Any) => Some(Is::Present),
+            Some(Field::Any) => Some(Precondition::Present),
             Some(Field::Tags(tags)) => match &tags[..] {
                 [Tag { is_weak: false, opaque }] => Some(version(opaque)?.into()),
                 _ => return None,
@@ -111,7 +111,7 @@ impl<'a> Guard<'a> {
         };
         let must_not = match &self.preconditions.if_none_match {
             None => None,
-            Some(Field::Any) => Some(Is::Absent),
+            Some(Field::Any) => Some(Precondition::Absent),
             Some(Field::Tags(_) | Field::Malformed) => return None,
         };
         Some(must.into_iter().chain(must_not))

@@ -6,7 +6,7 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
-use coracle_store::{Change, Do, Is, Version};
+use coracle_store::{Change, Mutation, Precondition, Version};
 use serde::Deserialize;
 
 use super::change;
@@ -99,18 +99,22 @@ fn read(text: &[u8]) -> Result<(Change, Vec<usize>), Problem> {
 }
 
 enum Part {
-    Condition(Vec<u8>, Is),
-    Operation(Do),
+    Condition(Vec<u8>, Precondition),
+    Operation(Mutation),
 }
 
 impl Line {
     fn part(self) -> Result<Part, Problem> {
         Ok(match self {
-            Self::IfAbsent { key, key_hex } => Part::Condition(key_of(key, key_hex)?, Is::Absent),
-            Self::IfPresent { key, key_hex } => Part::Condition(key_of(key, key_hex)?, Is::Present),
+            Self::IfAbsent { key, key_hex } => {
+                Part::Condition(key_of(key, key_hex)?, Precondition::Absent)
+            }
+            Self::IfPresent { key, key_hex } => {
+                Part::Condition(key_of(key, key_hex)?, Precondition::Present)
+            }
             Self::IfVersion { key, key_hex, version } => {
                 let is = match version {
-                    Stated::Number(number) => Is::Version(number),
+                    Stated::Number(number) => Precondition::Version(number),
                     Stated::Tag(tag) => {
                         let version = tag.split(JSON_SUFFIX).next().unwrap_or_default();
                         version
@@ -123,20 +127,20 @@ impl Line {
             }
             Self::IfValue { key, key_hex, value, value_hex } => {
                 let value = bytes("value", value, value_hex)?;
-                Part::Condition(key_of(key, key_hex)?, Is::Value(value))
+                Part::Condition(key_of(key, key_hex)?, Precondition::Value(value))
             }
             Self::Set { key, key_hex, value, value_hex, ttl, lease } => {
                 let key = key_of(key, key_hex)?;
                 let value = bytes("value", value, value_hex)?;
                 let life = life(ttl.map(|ttl| span(&ttl)).transpose()?, lease)?;
-                Part::Operation(Do::Set { key, value, life })
+                Part::Operation(Mutation::Set { key, value, life })
             }
             Self::Del { key, key_hex } => {
-                Part::Operation(Do::Delete { key: key_of(key, key_hex)? })
+                Part::Operation(Mutation::Delete { key: key_of(key, key_hex)? })
             }
             Self::DelPrefix { prefix, prefix_hex } => {
                 let prefix = deletable(bytes("prefix", prefix, prefix_hex)?)?;
-                Part::Operation(Do::DeletePrefix { prefix })
+                Part::Operation(Mutation::DeletePrefix { prefix })
             }
         })
     }
@@ -181,15 +185,18 @@ mod tests {
             {"op":"set","key":"lock","value":"me","ttl":"30s"}, {"op":"set","key":"a","value":"","lease":9},
             {"op":"del","key":"\u0001"}]"#;
         let (change, places) = read(text).unwrap();
-        let set =
-            |key: &str, value: &str, life| Do::Set { key: key.into(), value: value.into(), life };
+        let set = |key: &str, value: &str, life| Mutation::Set {
+            key: key.into(),
+            value: value.into(),
+            life,
+        };
         assert_eq!(
             change.conditions,
             [
-                (b"lock".to_vec(), Is::Absent),
-                (vec![0xff, 0], Is::Version(7)),
-                (b"mode".to_vec(), Is::Value(vec![0xfe])),
-                (b"a".to_vec(), Is::Present),
+                (b"lock".to_vec(), Precondition::Absent),
+                (vec![0xff, 0], Precondition::Version(7)),
+                (b"mode".to_vec(), Precondition::Value(vec![0xfe])),
+                (b"a".to_vec(), Precondition::Present),
             ]
         );
         assert_eq!(
@@ -197,7 +204,7 @@ mod tests {
             [
                 set("lock", "me", Life::Span(30_000)),
                 set("a", "", Life::Lease(LeaseId(9))),
-                Do::Delete { key: vec![1] },
+                Mutation::Delete { key: vec![1] },
             ]
         );
         assert_eq!(places, [1, 2, 3, 4]);

@@ -6,7 +6,7 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use coracle_store::json::{found, tagged};
-use coracle_store::{Change, Do, Is, LeaseId, Life, Version};
+use coracle_store::{Change, LeaseId, Life, Mutation, Precondition, Version};
 
 use super::change::{respond, respond_to_put};
 use super::tags::{self, Guard};
@@ -66,8 +66,8 @@ async fn change(
     let guard = Guard::new(&key, &request.headers)?;
     let (key, is_put) = (key.clone(), value.is_some());
     let operation = match value {
-        Some(value) => Do::Set { key, value: value.into(), life: parameters.life()? },
-        None => Do::Delete { key },
+        Some(value) => Mutation::Set { key, value: value.into(), life: parameters.life()? },
+        None => Mutation::Delete { key },
     };
     parameters.end()?;
     let done = guard.commit(clients, Change { conditions, operations: vec![operation] }).await?;
@@ -84,12 +84,15 @@ fn end(life: Life) -> Option<(HeaderName, HeaderValue)> {
 }
 
 /// Takes the conditions from the query parameters.
-fn conditions(key: &[u8], parameters: &mut Parameters) -> Result<Vec<(Vec<u8>, Is)>, Problem> {
+fn conditions(
+    key: &[u8],
+    parameters: &mut Parameters,
+) -> Result<Vec<(Vec<u8>, Precondition)>, Problem> {
     let mut all = Vec::new();
-    all.extend(parameters.flag("if-absent")?.then_some(Is::Absent));
-    all.extend(parameters.flag("if-present")?.then_some(Is::Present));
-    all.extend(parameters.version("if-version")?.map(Is::from));
-    all.extend(parameters.take("if-value").map(Is::Value));
+    all.extend(parameters.flag("if-absent")?.then_some(Precondition::Absent));
+    all.extend(parameters.flag("if-present")?.then_some(Precondition::Present));
+    all.extend(parameters.version("if-version")?.map(Precondition::from));
+    all.extend(parameters.take("if-value").map(Precondition::Value));
     Ok(all.into_iter().map(|is| (key.to_vec(), is)).collect())
 }
 

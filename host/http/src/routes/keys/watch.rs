@@ -13,7 +13,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 use coracle::Epoch;
-use coracle_store::{Content, Event, StoreError, Version, What, json};
+use coracle_store::{Content, Event, EventKind, StoreError, Version, json};
 use futures_util::StreamExt as _;
 use futures_util::stream::{iter, unfold};
 use serde_json::json;
@@ -156,7 +156,7 @@ impl EventStream {
         };
         let id = self.position.id(epoch);
         match (&event.what, self.clients.local()) {
-            (What::Set(Content::Long(_)), Some(local)) => {
+            (EventKind::Set(Content::Long(_)), Some(local)) => {
                 let data = self.watches.long.render(local, self.clients.streams(), epoch, &event);
                 self.rest = Some(data.await?);
                 Ok(format!("id: {id}\n"))

@@ -25,7 +25,7 @@ pub struct Vetting {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum Vetted {
     Accepted,
     Asked,
     Refused,
@@ -34,7 +34,7 @@ pub enum Standing {
 struct Stranger {
     member: MemberId,
     address: SocketAddr,
-    standing: Standing,
+    standing: Vetted,
     /// When to ask it again, unless it is accepted.
     ask_at: Ticks,
     name: Task<Option<Option<String>>>,
@@ -52,21 +52,21 @@ impl Vetting {
         from: SocketAddr,
         datagram: &[u8],
         now: Ticks,
-    ) -> Standing {
+    ) -> Vetted {
         let is_blank = node.raft().role() == RoleName::Blank;
         let Ok((Header { route: Route::Full(introduction), .. }, message)) =
             wire::decode(datagram, &FastChecksum)
         else {
-            return Standing::Accepted;
+            return Vetted::Accepted;
         };
         let is_witness = match message {
             Message::Hello(hello) => hello.sizes.is_witness(),
             Message::HelloReply(reply) => reply.sizes.is_witness(),
             _ if is_blank => false,
-            _ => return Standing::Accepted,
+            _ => return Vetted::Accepted,
         };
         if is_witness {
-            self.stranger(introduction.from, from).standing = Standing::Accepted;
+            self.stranger(introduction.from, from).standing = Vetted::Accepted;
         }
         self.of_member(node, introduction.from, from, now)
     }
@@ -77,14 +77,14 @@ impl Vetting {
         member: MemberId,
         address: SocketAddr,
         now: Ticks,
-    ) -> Standing {
+    ) -> Vetted {
         if node.raft().configuration().find(member).is_some() {
-            return Standing::Accepted;
+            return Vetted::Accepted;
         }
         let inquiries = self.inquiries.clone();
         let stranger = self.stranger(member, address);
         let is_due = now >= stranger.ask_at && !stranger.name.is_running();
-        if stranger.standing != Standing::Accepted && is_due {
+        if stranger.standing != Vetted::Accepted && is_due {
             stranger.address = address;
             stranger.name =
                 Task::new(
@@ -99,7 +99,7 @@ impl Vetting {
             if self.strangers.len() == 2 * MAX_NODES {
                 self.strangers.remove(0);
             }
-            let (standing, ask_at, name) = (Standing::Asked, Ticks(0), Task::NONE);
+            let (standing, ask_at, name) = (Vetted::Asked, Ticks(0), Task::NONE);
             self.strangers.push(Stranger { member, address, standing, ask_at, name });
             self.strangers.len() - 1
         });
@@ -111,12 +111,12 @@ impl Vetting {
         let ours = Some(self.name.as_str());
         for stranger in &mut self.strangers {
             let Some(Some(theirs)) = stranger.name.poll() else { continue };
-            if stranger.standing == Standing::Accepted || theirs.as_deref() == ours {
-                stranger.standing = Standing::Accepted;
+            if stranger.standing == Vetted::Accepted || theirs.as_deref() == ours {
+                stranger.standing = Vetted::Accepted;
                 continue;
             }
             stranger.ask_at = now.plus(RETRY_INTERVAL);
-            if std::mem::replace(&mut stranger.standing, Standing::Refused) != Standing::Refused {
+            if std::mem::replace(&mut stranger.standing, Vetted::Refused) != Vetted::Refused {
                 warn!(
                     "node {} at {} is ignored: it runs {}, and this one {}",
                     stranger.member.id,

@@ -5,7 +5,7 @@ use coracle::{ClientId, Ticks};
 
 use super::uploads::SILENCE;
 use crate::limits::TRANSFER_BYTES;
-use crate::transfer::{Report, part_range};
+use crate::transfer::{TransferReply, part_range};
 
 pub struct Downloads {
     all: Vec<Download>,
@@ -46,12 +46,12 @@ impl Downloads {
         client: ClientId,
         (serial, index): (u32, u32),
         now: Ticks,
-    ) -> Option<(Report, &[u8])> {
+    ) -> Option<(TransferReply, &[u8])> {
         let download = self.all.iter_mut().find(|it| (it.client, it.serial) == (client, serial))?;
         download.heard_at = now;
         let (total, range) =
             (download.reply.len(), part_range(index as usize, download.reply.len()));
-        let report = Report::Piece { serial, index, bytes: u32::try_from(total).ok()? };
+        let report = TransferReply::Piece { serial, index, bytes: u32::try_from(total).ok()? };
         Some((report, &download.reply[range]))
     }
 

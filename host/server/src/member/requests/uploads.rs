@@ -12,7 +12,7 @@ use crate::datagram::Endpoint;
 use crate::limits::{MAX_UPLOADS, SHORT_BYTES, TRANSFER_BYTES};
 use crate::member::log_dropped;
 use crate::platform::HostNode;
-use crate::transfer::{CommandId, Offer, PART_BYTES, Report, SPAN, WINDOW, part_range};
+use crate::transfer::{CommandId, Offer, PART_BYTES, SPAN, TransferReply, WINDOW, part_range};
 
 pub struct Uploads {
     /// In order of arrival, at most one per client.
@@ -48,7 +48,7 @@ enum State {
 }
 
 /// Receives each report, with its bitmap.
-pub type Reports<'a> = &'a mut dyn FnMut(Sender, Report, &[u8]);
+pub type Reports<'a> = &'a mut dyn FnMut(Sender, TransferReply, &[u8]);
 
 impl Uploads {
     /// `serial` must differ between processes, so that no client confuses their grants.
@@ -212,7 +212,7 @@ impl Uploads {
             }
             node.propose_parts();
             if offer.id != 0 {
-                report(*sender, Report::Complete { moved: node.parts_proposed() }, &[]);
+                report(*sender, TransferReply::Complete { moved: node.parts_proposed() }, &[]);
             }
             false
         });
@@ -250,7 +250,7 @@ impl Uploads {
             };
             if total > limit || total == 0 {
                 let limit = u32::try_from(limit.max(SHORT_BYTES)).unwrap_or(u32::MAX);
-                report(upload.sender, Report::Refused { limit, by }, &[]);
+                report(upload.sender, TransferReply::Refused { limit, by }, &[]);
                 return false;
             }
             if is_next(&upload.offer, node) {
@@ -278,8 +278,8 @@ impl Uploads {
 impl Upload {
     fn report(&self, window: u16, moved: u64, report: Reports<'_>) {
         match &self.state {
-            State::Queued => report(self.sender, Report::Queued { moved }, &[]),
-            State::Whole(_) => report(self.sender, Report::Complete { moved }, &[]),
+            State::Queued => report(self.sender, TransferReply::Queued { moved }, &[]),
+            State::Whole(_) => report(self.sender, TransferReply::Complete { moved }, &[]),
             State::Granted { serial, has, upto, .. } => {
                 let mut bitmap = [0; SPAN / 8];
                 for (bit, has_it) in has[*upto..].iter().take(SPAN).enumerate() {
@@ -289,7 +289,7 @@ impl Upload {
                 let upto = u32::try_from(*upto).unwrap_or(u32::MAX);
                 report(
                     self.sender,
-                    Report::Granted { serial: *serial, window, upto },
+                    TransferReply::Granted { serial: *serial, window, upto },
                     &bitmap[..used],
                 );
             }

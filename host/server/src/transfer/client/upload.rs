@@ -6,7 +6,7 @@ use coracle::Ticks;
 
 use super::saturate;
 use crate::transfer::flight::Flight;
-use crate::transfer::{CommandId, Offer, PART_BYTES, Report, Step, WINDOW, part_range};
+use crate::transfer::{CommandId, Offer, PART_BYTES, Step, TransferReply, WINDOW, part_range};
 
 pub struct Upload {
     bytes: Vec<u8>,
@@ -118,7 +118,7 @@ impl Upload {
         &mut self,
         from: SocketAddr,
         echo: u64,
-        report: Report,
+        report: TransferReply,
         bitmap: &[u8],
         now: Ticks,
     ) -> bool {
@@ -126,7 +126,7 @@ impl Upload {
         let round_trip = *self.round_trip.get_or_insert(now.since(offered_at).min(LONGEST_GUESS));
         let parts = self.bytes.len().div_ceil(PART_BYTES);
         let confirmed = match report {
-            Report::Granted { serial, window, upto } => {
+            TransferReply::Granted { serial, window, upto } => {
                 if self.grant.as_ref().is_none_or(|it| it.serial != serial && it.echo < echo) {
                     let flight = Flight::new(parts, WINDOW, round_trip, now);
                     self.grant = Some(Grant { to: from, serial, echo, flight, is_sending: false });
@@ -145,19 +145,21 @@ impl Upload {
                 (*to, *is_sending) = (from, !flight.is_complete());
                 flight.count()
             }
-            Report::Queued { moved } => return self.has_moved(moved),
-            Report::Complete { moved } => {
+            TransferReply::Queued { moved } => return self.has_moved(moved),
+            TransferReply::Complete { moved } => {
                 self.pause();
                 let was_incomplete = std::mem::replace(&mut self.most_confirmed, parts) < parts;
                 return self.has_moved(moved) || was_incomplete;
             }
-            Report::Gone { serial }
+            TransferReply::Gone { serial }
                 if self.grant.as_ref().is_some_and(|it| it.serial == serial) =>
             {
                 self.pause();
                 0
             }
-            Report::Gone { .. } | Report::Refused { .. } | Report::Piece { .. } => 0,
+            TransferReply::Gone { .. }
+            | TransferReply::Refused { .. }
+            | TransferReply::Piece { .. } => 0,
         };
         let is_further = confirmed > self.most_confirmed;
         self.most_confirmed = self.most_confirmed.max(confirmed);

@@ -205,7 +205,7 @@ fn a_session_is_told_once_that_its_cluster_was_formed_anew() {
     let add = [0, 1];
     assert_eq!(session.change::<u64>(add).unwrap().1, 2);
     assert_eq!(ask(&mut session, &Query::Now), 2);
-    let before = session.world();
+    let before = session.query_epoch();
     member.kill();
     member.wait().unwrap();
     let _member = begin();
@@ -213,5 +213,5 @@ fn a_session_is_told_once_that_its_cluster_was_formed_anew() {
     let told = session.query(&Query::Now, read).unwrap_err();
     assert!(told.to_string().contains("was formed anew"), "{told}");
     assert_eq!(session.query(&Query::Now, read), Ok(1));
-    assert_ne!(session.world(), before);
+    assert_ne!(session.query_epoch(), before);
 }

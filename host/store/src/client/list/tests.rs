@@ -1,6 +1,6 @@
 use super::*;
 
-fn event(version: u64, key: &str, what: What) -> Event {
+fn event(version: u64, key: &str, what: EventKind) -> Event {
     Event::new(version, key.into(), what)
 }
 
@@ -16,12 +16,12 @@ fn what_has_changed_since_the_first_page_makes_a_list_consistent() {
     let items = page.map(|(key, version, value)| (key.into(), (version, whole(value))));
     let mut keys = Keys { items: items.into(), next: cursor_after(10), is_consistent: false };
     for event in [
-        event(11, "a", What::Set(whole("new"))),
-        event(11, "d", What::Set(whole("first"))),
-        event(12, "d", What::Set(whole("seen in a later page"))),
-        event(13, "b", What::Deleted),
-        event(14, "c", What::Set(Content::Long(5000))),
-        event(15, "never seen", What::Ended),
+        event(11, "a", EventKind::Set(whole("new"))),
+        event(11, "d", EventKind::Set(whole("first"))),
+        event(12, "d", EventKind::Set(whole("seen in a later page"))),
+        event(13, "b", EventKind::Deleted),
+        event(14, "c", EventKind::Set(Content::Long(5000))),
+        event(15, "never seen", EventKind::Ended),
     ] {
         keys.change(event);
     }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use coracle_machines::store::{Condition, Expected};
 
 use super::*;
-use crate::{Do, Is};
+use crate::{Mutation, Precondition};
 
 /// Numbers that are as long as numbers get.
 fn draw() -> u64 {
@@ -20,24 +20,24 @@ fn bytes(length: usize) -> Vec<u8> {
 }
 
 /// What the store takes the change for, once the uploads are there.
-fn understood(prepared: &Split<'_>) -> (Vec<(Vec<u8>, Is)>, Vec<Do>) {
+fn understood(prepared: &Split<'_>) -> (Vec<(Vec<u8>, Precondition)>, Vec<Mutation>) {
     let command: Command<'_> = postcard::from_bytes(&prepared.command).unwrap();
     let Command::Change { conditions, operations } = command else { panic!("{command:?}") };
     let conditions = conditions.iter().map(|Condition { key, is }| {
         let is = match is {
-            Expected::Absent => Is::Absent,
-            Expected::Present => Is::Present,
-            Expected::Version(version) => Is::Version(version),
-            Expected::Value(value) => Is::Value(value.to_vec()),
+            Expected::Absent => Precondition::Absent,
+            Expected::Present => Precondition::Present,
+            Expected::Version(version) => Precondition::Version(version),
+            Expected::Value(value) => Precondition::Value(value.to_vec()),
             other => panic!("{other:?}"),
         };
         (key.to_vec(), is)
     });
     let mut uploads: Vec<&Upload<'_>> = prepared.uploads.iter().collect();
     let operations = operations.iter().map(|operation| match operation {
-        Operation::Delete { key } => Do::Delete { key: key.to_vec() },
+        Operation::Delete { key } => Mutation::Delete { key: key.to_vec() },
         Operation::Set { key, value: Value::Whole(value), life } => {
-            Do::Set { key: key.to_vec(), value: value.to_vec(), life }
+            Mutation::Set { key: key.to_vec(), value: value.to_vec(), life }
         }
         Operation::Set { key, value: Value::Pieces { length, .. }, life } => {
             // All have the same number here, so they are told apart by what they hold.
@@ -45,7 +45,7 @@ fn understood(prepared: &Split<'_>) -> (Vec<(Vec<u8>, Is)>, Vec<Do>) {
                 upload.value.len() == length as usize && upload.value.starts_with(&key[..1])
             };
             let place = uploads.iter().position(is_this).unwrap();
-            Do::Set { key: key.to_vec(), value: uploads.remove(place).value.to_vec(), life }
+            Mutation::Set { key: key.to_vec(), value: uploads.remove(place).value.to_vec(), life }
         }
         other => panic!("{other:?}"),
     });

@@ -8,7 +8,7 @@ use coracle::Epoch;
 use rand_xoshiro::SplitMix64;
 use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
 
-use super::super::{Ask, Contender, MAX_HOLD, MIN_HOLD, Next, Question, Stand, Trouble};
+use super::super::{Ask, Contender, LockStatus, MAX_HOLD, MIN_HOLD, Next, Question, Trouble};
 use super::cluster::{Cluster, Told};
 use super::{LONG, SPAN};
 use crate::STANDARD_CAPACITY;
@@ -116,7 +116,7 @@ impl Walk {
         }
         client.go_on(&mut self.cluster, is_lost);
         let stand = client.contender.stand(now.mul_f64(client.rate));
-        if let Stand::Held(held) = stand
+        if let LockStatus::Held(held) = stand
             && client.token != Some(held.token)
         {
             assert!(held.token > self.last_token, "{held:?} after {}", self.last_token);
@@ -125,10 +125,10 @@ impl Walk {
             self.last_token = held.token;
             self.held += 1;
         }
-        if leaves && matches!(stand, Stand::Held(_) | Stand::Lost(_)) {
+        if leaves && matches!(stand, LockStatus::Held(_) | LockStatus::Lost(_)) {
             client.contender.leave();
         }
-        let has_left = stand == Stand::Left && client.question.is_none();
+        let has_left = stand == LockStatus::Left && client.question.is_none();
         if has_left && client.contender.next(now.mul_f64(client.rate)) == Next::Nothing {
             self.clients[place] = self.client();
         }
@@ -137,7 +137,7 @@ impl Walk {
 
 impl Client {
     fn holds(&self, now: Duration) -> bool {
-        matches!(self.contender.stand(now.mul_f64(self.rate)), Stand::Held(_))
+        matches!(self.contender.stand(now.mul_f64(self.rate)), LockStatus::Held(_))
     }
 
     /// Asks, has the cluster hear it, or takes the answer.

@@ -4,7 +4,7 @@ use coracle_machines::store::{self, Condition, Expected, LeaseId, List};
 
 use super::{
     encoded,
-    model::{Command, Is, Life, Operation, Value},
+    model::{Command, Life, Operation, Precondition, Value},
 };
 
 pub(super) fn encode(command: &Command) -> Vec<u8> {
@@ -40,12 +40,12 @@ pub(super) fn encode(command: &Command) -> Vec<u8> {
     }
 }
 
-fn expected(is: &Is) -> Expected<'_> {
+fn expected(is: &Precondition) -> Expected<'_> {
     match is {
-        Is::Absent => Expected::Absent,
-        Is::Present => Expected::Present,
-        Is::Version(version) => Expected::Version(*version),
-        Is::Value(value) => Expected::Value(value),
+        Precondition::Absent => Expected::Absent,
+        Precondition::Present => Expected::Present,
+        Precondition::Version(version) => Expected::Version(*version),
+        Precondition::Value(value) => Expected::Value(value),
     }
 }
 

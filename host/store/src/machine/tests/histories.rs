@@ -10,7 +10,7 @@ use proptest::{prelude::*, test_runner::TestRunner};
 
 use super::{
     Store, advance, apply, change, encoded,
-    model::{Change, Command, End, Is, Item, Life, Model, Operation, Value},
+    model::{Change, Command, End, Item, Life, Model, Operation, Precondition, Value},
     snapshot,
 };
 use crate::{Key, STANDARD_CAPACITY};
@@ -61,12 +61,12 @@ fn operation() -> impl Strategy<Value = Operation> {
     ]
 }
 
-fn condition() -> impl Strategy<Value = (Vec<u8>, Is)> {
+fn condition() -> impl Strategy<Value = (Vec<u8>, Precondition)> {
     let is = prop_oneof![
-        Just(Is::Absent),
-        Just(Is::Present),
-        (0..40_u64).prop_map(Is::Version),
-        value().prop_map(Is::Value),
+        Just(Precondition::Absent),
+        Just(Precondition::Present),
+        (0..40_u64).prop_map(Precondition::Version),
+        value().prop_map(Precondition::Value),
     ];
     (key(), is)
 }

@@ -9,8 +9,8 @@ use coracle_machines::{
 pub(super) enum Command {
     Set(Vec<u8>, Vec<u8>),
     Delete(Vec<u8>),
-    Change(Vec<(Vec<u8>, Is)>, Vec<Operation>),
-    Transaction(Vec<(Vec<u8>, Is)>, Vec<Operation>),
+    Change(Vec<(Vec<u8>, Precondition)>, Vec<Operation>),
+    Transaction(Vec<(Vec<u8>, Precondition)>, Vec<Operation>),
     Lease(u64),
     Release(u64),
     Piece(u64, u32, Vec<u8>),
@@ -19,7 +19,7 @@ pub(super) enum Command {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Is {
+pub(super) enum Precondition {
     Absent,
     Present,
     Version(u64),
@@ -160,9 +160,9 @@ impl Model {
                 for (number, (key, is)) in conditions.iter().enumerate() {
                     let item = self.get(key);
                     let holds = match (is, item) {
-                        (Is::Absent, None) | (Is::Present, Some(_)) => true,
-                        (Is::Version(version), Some(item)) => item.version == *version,
-                        (Is::Value(value), Some(item)) => item.value == *value,
+                        (Precondition::Absent, None) | (Precondition::Present, Some(_)) => true,
+                        (Precondition::Version(version), Some(item)) => item.version == *version,
+                        (Precondition::Value(value), Some(item)) => item.value == *value,
                         _ => false,
                     };
                     if !holds {

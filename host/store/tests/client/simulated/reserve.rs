@@ -1,6 +1,6 @@
 //! Locks can be taken in a store that applications have filled.
 
-use coracle_store::lock::Stand;
+use coracle_store::lock::LockStatus;
 use coracle_store::{Change, Client, Refusal, Store, StoreError};
 
 use super::world::{CAPACITY, Cluster, Machine};
@@ -68,7 +68,7 @@ fn the_reserve_holds_the_marker_and_seven_places<M: Machine>() {
         drive(&cluster, &mut drivers.iter_mut().collect::<Vec<_>>(), SECOND);
     }
     assert_eq!(drivers.iter().filter_map(token).count(), 7);
-    assert_eq!(drivers[7].stand(), Stand::Refused(Refusal::TooManyKeys));
+    assert_eq!(drivers[7].stand(), LockStatus::Refused(Refusal::TooManyKeys));
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn beside_a_member_without_level_3_a_full_store_refuses_locks_on_all_members() {
     fill(&mut cluster.client(), 0);
     let mut holder = contender(&cluster, "db");
     drive(&cluster, &mut [&mut holder], SPAN);
-    assert_eq!(holder.stand(), Stand::Refused(Refusal::TooManyKeys));
+    assert_eq!(holder.stand(), LockStatus::Refused(Refusal::TooManyKeys));
     assert_eq!(cluster.world().level(), 2);
     for place in 0..3 {
         assert_eq!(cluster.world().node(place).machine().len() as u64, CAPACITY.keys);

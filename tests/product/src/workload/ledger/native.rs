@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use coracle_store::{Change, Content, Event, Item, LeaseId, StoreError, What};
+use coracle_store::{Change, Content, Event, EventKind, Item, LeaseId, StoreError};
 
 use super::{Changes, Gateway, Seen, Step};
 use crate::run::Run;
@@ -32,8 +32,8 @@ impl Gateway for Native {
         let events = watch.filter(|event| !matches!(event, Err(StoreError::Failure(_))));
         Some(Box::new(events.map_while(Result::ok).map(|Event { version, key, what, .. }| {
             let seen = match what {
-                What::Set(Content::Whole(value)) => Seen::Value(value),
-                What::Set(Content::Long(length)) => Seen::Length(length),
+                EventKind::Set(Content::Whole(value)) => Seen::Value(value),
+                EventKind::Set(Content::Long(length)) => Seen::Length(length),
                 _ => Seen::Deleted,
             };
             (version, text(&key), seen)

@@ -14,7 +14,7 @@ use coracle_service::{
 };
 use coracle_sim::chance::Chance;
 use coracle_store::Client;
-use coracle_store::lock::{Stand, Wish};
+use coracle_store::lock::{LockOptions, LockStatus};
 
 pub const SERVICE: &str = "shop";
 
@@ -58,7 +58,7 @@ struct Machine {
 
 /// A place in line, shared with the thread that renews it.
 struct Place {
-    stand: Cell<Stand>,
+    stand: Cell<LockStatus>,
     is_leaving: Cell<bool>,
 }
 
@@ -279,10 +279,10 @@ impl Server {
 
     fn queue(&self, who: String) -> Rc<Place> {
         let place =
-            Rc::new(Place { stand: Cell::new(Stand::Coming), is_leaving: Cell::new(false) });
+            Rc::new(Place { stand: Cell::new(LockStatus::Coming), is_leaving: Cell::new(false) });
         let shared = Rc::clone(&place);
         self.spawn(move |server| {
-            let (mut client, wish) = (server.client(), Wish::new().who(who));
+            let (mut client, wish) = (server.client(), LockOptions::new().who(who));
             let wish = wish.any_span(server.0.definition.ttl());
             let mut driver = loop {
                 match client.lock_driver(&lock_name(SERVICE), &wish) {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use axum::body::Bytes;
 use coracle::Epoch;
-use coracle_store::{Content, Event, LocalClient, StoreError, What};
+use coracle_store::{Content, Event, EventKind, LocalClient, StoreError};
 use tokio::sync::OnceCell;
 
 use super::data;
@@ -30,7 +30,7 @@ impl LongEvents {
         epoch: Epoch,
         event: &Event,
     ) -> Result<Bytes, StoreError> {
-        let What::Set(Content::Long(length)) = event.what else {
+        let EventKind::Set(Content::Long(length)) = event.what else {
             return Ok(data(event, epoch).into());
         };
         let cell = self.cell((epoch.0, event.version, event.key.clone(), event.position()));
@@ -39,7 +39,7 @@ impl LongEvents {
             let mut event = event.clone();
             // If the value has left the history, only its length remains.
             if let Some(value) = local.value_of(&event, epoch).await? {
-                event.what = What::Set(Content::Whole(value.to_vec()));
+                event.what = EventKind::Set(Content::Whole(value.to_vec()));
             }
             Ok::<_, StoreError>(reservation.attach(data(&event, epoch)))
         })
