@@ -17,6 +17,8 @@
 //! | encrypt and authenticate datagrams | `Envelope` and `Key`, with the `envelope` feature |
 //! | use the protocol alone | [`Raft`], [`Output`], [`wire`] |
 //!
+//! The modules group the other types by topic. Each can also be imported from the crate's root.
+//!
 //! On a server, `coracle-server` provides the socket, threads and disk. There are also C bindings
 //! (`docs/embed/c.md`) and a firmware template (`docs/embed/boards.md`). Where a sibling crate
 //! uses one of these names for something else, import an alias: [`ServerAddress`], [`ReadLease`],
@@ -303,56 +305,113 @@ use heapless::Vec as Table;
 #[cfg(feature = "alloc")]
 use table::Table;
 
-#[allow(deprecated, reason = "users of an earlier version have it")]
-pub use admin::FoundError;
-pub use admin::{Change, ChangeError, FoundAloneError, TransferError};
-#[cfg(feature = "envelope")]
-pub use aliases::EnvelopeKey;
-pub use aliases::{MembershipChange, NodeCondition, NodeEvent, ReadLease, ServerAddress};
-pub use client::{
-    AnswerBytes, Client, ClientCounters, ClientDropped, ClientEvent, ClientOptions,
-    ClientSetupError, Fate, MachineClient, MachineEvent, Outcome, RetryError, Server, StartError,
-    Ticket,
-};
-pub use configuration::{
-    Address, Configuration, MAX_MEMBERS, MIN_DATAGRAM, Member, Members, Part, encode_members,
-};
-pub use destination::Destination;
-#[cfg(feature = "envelope")]
-pub use envelope::{
-    ENVELOPE_BYTES, ENVELOPE_FRONT, Envelope, EnvelopeCounters, Key, KeyError, MAX_KEYS,
-    MEETING_BYTES, Opened, Refused,
-};
-pub use era::{Era, Moment, Time};
-pub use log::{
-    Array, Buffers, Entry, EntryKind, LogError, MIN_LOG_BYTES, MIN_LOG_SLOTS, Memory, Slot,
-};
-pub use machine::{BadSnapshot, Full, Sink, Source, StateMachine};
-pub use node::{Caller, Event, Node, NodeError, Platform, RaftOf, RetireError, TableLimits};
-#[cfg(feature = "alloc")]
-pub use node::{LONG_LEVEL, LongLimits, LongReadiness};
-pub use options::{Lease, Options, SetupError, Timing};
-pub use raft::{
-    Apply, BufferTooSmall, ClientRequest, Dropped, Install, NarrowPath, Output, Persist, Piece,
-    ProposalFate, ProposeError, Raft, ReadError, ReadId, Reads, Received, RecoverError,
-    ResumeError, Saved, SendChunk, Setup, Situation, Transmit, Violation,
-};
+pub use client::Client;
+pub use machine::StateMachine;
+pub use node::{Caller, Event, Node, NodeError, Platform};
+pub use options::{Options, Timing};
+pub use raft::Raft;
 pub use rand_core;
-pub use random::RandomFn;
-pub use seal::{Checksum, Seal};
-pub use sizes::{LogSize, Sizes};
-pub use snapshot::{Contents, Head, Snapshot, SnapshotName, Summary};
-pub use status::{
-    Condition, Counters, Crowding, Gauge, Health, Limits, PeerPage, PeerStatus, ProgressStatus,
-    RoleName, StaleCredentials, Status, Upgrade, Witnessing,
+pub use storage::Storage;
+pub use types::{ClusterId, NodeId, Ticks};
+pub use witness::Witness;
+
+// The rest is documented by topic, and can be imported from the root too.
+#[cfg(feature = "envelope")]
+#[doc(no_inline)]
+pub use self::encryption::*;
+#[doc(no_inline)]
+pub use self::{
+    clients::*, durability::*, identifiers::*, membership::*, monitoring::*, node_setup::*,
+    polling::*, state_machine::*,
 };
-pub use storage::{
-    Persisted, Place, Receipt, SaveOutcome, Saving, Staging, Storage, Volatile, VolatileSnapshots,
-    Write,
-};
-pub use types::{
-    ClientId, ClusterId, EntryId, Epoch, HardState, Incarnation, Index, MemberId, NodeId, Nonce,
-    SessionId, Term, Ticks,
-};
-pub use version::Version;
-pub use witness::{WITNESS_RECORD, Witness, WitnessEvent};
+
+/// The options, events and outcomes of a [`Client`], and its typed variant.
+pub mod clients {
+    pub use crate::aliases::ServerAddress;
+    pub use crate::client::{
+        AnswerBytes, ClientCounters, ClientDropped, ClientEvent, ClientOptions, ClientSetupError,
+        Fate, MachineClient, MachineEvent, Outcome, RetryError, Server, StartError, Ticket,
+    };
+}
+
+/// Storages in memory, and the types that a [`Storage`] handles.
+pub mod durability {
+    pub use crate::snapshot::{Contents, Head, Snapshot, SnapshotName, Summary};
+    pub use crate::storage::{
+        Persisted, Place, Receipt, SaveOutcome, Saving, Staging, Volatile, VolatileSnapshots, Write,
+    };
+    pub use crate::types::HardState;
+}
+
+/// Encryption and authentication of datagrams, with the `envelope` feature.
+#[cfg(feature = "envelope")]
+pub mod encryption {
+    pub use crate::aliases::EnvelopeKey;
+    pub use crate::envelope::{
+        ENVELOPE_BYTES, ENVELOPE_FRONT, Envelope, EnvelopeCounters, Key, KeyError, MAX_KEYS,
+        MEETING_BYTES, Opened, Refused,
+    };
+}
+
+/// Terms, indexes, and the ids of members, clients and entries.
+pub mod identifiers {
+    pub use crate::types::{
+        ClientId, EntryId, Epoch, Incarnation, Index, MemberId, Nonce, SessionId, Term,
+    };
+}
+
+/// A cluster's members, and the requests that change them.
+pub mod membership {
+    #[allow(deprecated, reason = "users of an earlier version have it")]
+    pub use crate::admin::FoundError;
+    pub use crate::admin::{Change, ChangeError, FoundAloneError, TransferError};
+    pub use crate::aliases::MembershipChange;
+    pub use crate::configuration::{
+        Address, Configuration, MAX_MEMBERS, Member, Members, Part, encode_members,
+    };
+}
+
+/// A node's status and counters.
+pub mod monitoring {
+    pub use crate::aliases::NodeCondition;
+    pub use crate::raft::{NarrowPath, Situation};
+    pub use crate::status::{
+        Condition, Counters, Crowding, Gauge, Health, Limits, PeerPage, PeerStatus, ProgressStatus,
+        RoleName, StaleCredentials, Status, Upgrade, Witnessing,
+    };
+    pub use crate::version::Version;
+}
+
+/// The parts of a [`Platform`], a node's capacities, and the errors of starting one.
+pub mod node_setup {
+    pub use crate::aliases::ReadLease;
+    pub use crate::configuration::MIN_DATAGRAM;
+    pub use crate::log::{Array, Buffers, MIN_LOG_BYTES, MIN_LOG_SLOTS, Memory, Slot};
+    #[cfg(feature = "alloc")]
+    pub use crate::node::{LONG_LEVEL, LongLimits, LongReadiness};
+    pub use crate::node::{RaftOf, RetireError, TableLimits};
+    pub use crate::options::{Lease, SetupError};
+    pub use crate::raft::{RecoverError, ResumeError, Saved, Setup};
+    pub use crate::random::RandomFn;
+    pub use crate::seal::{Checksum, Seal};
+    pub use crate::sizes::{LogSize, Sizes};
+}
+
+/// The inputs and outputs of a loop around a [`Node`], a [`Raft`] or a [`Witness`].
+pub mod polling {
+    pub use crate::aliases::NodeEvent;
+    pub use crate::destination::Destination;
+    pub use crate::log::{Entry, EntryKind, LogError};
+    pub use crate::raft::{
+        Apply, BufferTooSmall, ClientRequest, Dropped, Install, Output, Persist, Piece,
+        ProposalFate, ProposeError, ReadError, ReadId, Reads, Received, SendChunk, Transmit,
+        Violation,
+    };
+    pub use crate::witness::{WITNESS_RECORD, WitnessEvent};
+}
+
+/// Snapshots, command levels and the cluster's time, for a [`StateMachine`].
+pub mod state_machine {
+    pub use crate::era::{Era, Moment, Time};
+    pub use crate::machine::{BadSnapshot, Full, Sink, Source};
+}

@@ -29,6 +29,18 @@
 //! run on a microcontroller too. It writes its own [`snapshot`]s, and asks for the guards that a service
 //! always has: [`Server::name`], [`Server::constructor`] and [`Server::compare_snapshots`].
 //!
+//! # Which client to use
+//!
+//! | the cluster runs | in a member's process | in another process |
+//! |---|---|---|
+//! | your [`Service`] | [`ServiceHandle`] | [`Remote`] |
+//! | your [`coracle::StateMachine`] | [`Handle`] | [`Session`], which blocks |
+//! | the store of `coracle node` | `coracle_store::LocalClient` | `coracle_store::Client`, which blocks |
+//! | any state machine, and you do the I/O | [`coracle::Caller`] | [`coracle::MachineClient`], or [`coracle::Client`] for plain bytes |
+//!
+//! All of them retry, and a retried command takes effect once. Those in the last row need neither
+//! `std` nor a heap. A [`Session`] also reads a cluster's status and changes its members.
+//!
 //! # Threads
 //!
 //! | thread | what it does |
@@ -101,40 +113,65 @@ mod transfer;
 mod witness;
 pub mod words;
 
-pub use address::roster::{Naming, Peer, Roster, servers_on};
-pub use datagram::Endpoint;
-pub use datagram::filter::{Filter, Way};
-pub use datagram::seal::FastChecksum;
-pub use datagram::seen::Seen;
-pub use datagram::traffic::{Counted, Traffic};
-pub use environment::{Environment, Network, Outbox};
 pub use failure::Failure;
-pub use failure::refusals::found_error;
 pub use handle::pending::Pending;
-pub use handle::submission::{Submission, Submitted};
 pub use handle::view::View;
 pub use handle::{End, Handle};
-pub use inquiry::cause::Cause;
 pub use keys::keyring::Keyring;
 #[doc(hidden)] // For the files of `coracle-http`.
 pub use keys::reload::FileWatch;
-pub use keys::reload::Staleness;
-pub use keys::sealing::{Addressee, ClientSealing, Sealing, Transmit};
-pub use member::inbox::Inbox;
-pub use member::{Member, Questions};
-pub use platform::{CLUSTER, Host, HostClient, HostNode, ThreadMachine, client, patient_client};
-pub use report::{Listing, MemberList, Report, Versions, Warning};
 pub use server::Server;
 pub use service::{Remote, Service, ServiceHandle};
-pub use session::{InEpoch, Session, Transport, system_clock};
-pub use shell::event_loop::bind;
+pub use session::Session;
 #[doc(hidden)] // For the clients of `coracle bench`.
 pub use shell::socket::Socket;
-pub use shell::socket::enlarge_buffers;
-pub use shell::steps::Steps;
-pub use storage::{HostStorage, members};
-pub use survivor::{Recovery, Restore, recover, survivor};
-pub use text::entries::{Describe, content};
-pub use text::span::Span;
-pub use text::token::decode as decode_token;
-pub use witness::{Anything, Witness};
+pub use witness::Witness;
+
+// The rest is documented by topic, and can be imported from the root too.
+#[doc(no_inline)]
+pub use self::{callers::*, observing::*, own_loop::*, recovery::*};
+
+/// Details of the clients: their transports, tokens and timeouts, and commands as bytes.
+pub mod callers {
+    pub use crate::handle::submission::{Submission, Submitted};
+    pub use crate::inquiry::cause::Cause;
+    pub use crate::member::Questions;
+    pub use crate::platform::{HostClient, client, patient_client};
+    pub use crate::session::{InEpoch, Transport, system_clock};
+    pub use crate::text::token::decode as decode_token;
+    pub use crate::witness::Anything;
+}
+
+/// Statuses, member lists and traffic, and hooks that see each datagram.
+pub mod observing {
+    pub use crate::datagram::filter::{Filter, Way};
+    pub use crate::datagram::seen::Seen;
+    pub use crate::datagram::traffic::{Counted, Traffic};
+    pub use crate::keys::reload::Staleness;
+    pub use crate::report::{Listing, MemberList, Report, Versions, Warning};
+    pub use crate::text::entries::{Describe, content};
+    pub use crate::text::span::Span;
+}
+
+/// A member in your own event loop or simulator, and the types that it is built from.
+pub mod own_loop {
+    pub use crate::address::roster::{Naming, Peer, Roster, servers_on};
+    pub use crate::datagram::Endpoint;
+    pub use crate::datagram::seal::FastChecksum;
+    pub use crate::environment::{Environment, Network, Outbox};
+    pub use crate::keys::sealing::{Addressee, ClientSealing, Sealing, Transmit};
+    pub use crate::member::Member;
+    pub use crate::member::inbox::Inbox;
+    pub use crate::platform::{CLUSTER, Host, HostNode, ThreadMachine};
+    pub use crate::shell::event_loop::bind;
+    pub use crate::shell::socket::enlarge_buffers;
+    pub use crate::shell::steps::Steps;
+    pub use crate::storage::HostStorage;
+}
+
+/// Starting a new cluster from one member's directory, or from a backup.
+pub mod recovery {
+    pub use crate::failure::refusals::found_error;
+    pub use crate::storage::members;
+    pub use crate::survivor::{Recovery, Restore, recover, survivor};
+}
