@@ -450,6 +450,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.adopt_configuration();
         let took = if named == PeerSet::EMPTY { Ticks(0) } else { self.now.since(proposed_at) };
         self.broadcast = took.min(self.options.timing.longest_broadcast());
+        count(&mut self.counters.elections);
         self.lead_from(entry.index, entry.index);
     }
 

@@ -279,7 +279,7 @@ impl Settings {
                 "Node {id} has an empty directory: it is new, or it has lost what it had and joins again"
             ),
             (true, false, true) => warn!(
-                "node {id} is in a cluster already, so the option for a first start has no effect; remove \
+                "node {id} is in a cluster already, so the option for a first start is no longer needed; remove \
                  it: if the directory is ever lost, the node could form a second cluster"
             ),
             (true, false, false) | (false, ..) => {}

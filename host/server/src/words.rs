@@ -1,6 +1,6 @@
 //! Describes messages as text, for a member's log and for monitoring tools.
 //!
-//! `19@3` denotes the entry at index 19, of term 3. No text contains a user's keys or values.
+//! No text contains a user's keys or values.
 
 use coracle::message::{
     Admin, Answer, AppendOutcome, AppendReply, Chunk, ChunkOutcome, ChunkReply, Message, Reply,
@@ -137,14 +137,12 @@ pub fn text(message: &Message<'_>) -> String {
     match message {
         Message::Append(append) => {
             let (term, commit) = (append.term, append.commit);
-            let behind = entry(append.prev);
+            let prev = entry(append.prev);
             match walk(append.run, append.prev.index.next()).flatten().count() {
-                0 => format!("heartbeat of term {term}, behind {behind}, commit {commit}"),
-                1 => format!("append of term {term}, 1 entry behind {behind}, commit {commit}"),
+                0 => format!("heartbeat of term {term}, after {prev}, commit {commit}"),
+                1 => format!("append of term {term}, 1 entry after {prev}, commit {commit}"),
                 count => {
-                    format!(
-                        "append of term {term}, {count} entries behind {behind}, commit {commit}"
-                    )
+                    format!("append of term {term}, {count} entries after {prev}, commit {commit}")
                 }
             }
         }
@@ -173,7 +171,7 @@ pub fn text(message: &Message<'_>) -> String {
 }
 
 fn entry(id: EntryId) -> String {
-    format!("{}@{}", id.index, id.term)
+    format!("entry {} (term {})", id.index, id.term)
 }
 
 fn append_reply(reply: &AppendReply) -> String {
@@ -308,9 +306,9 @@ mod tests {
         assert_eq!(
             told,
             [
-                (Kind::Heartbeat, "heartbeat of term 3, behind 19@2, commit 18"),
-                (Kind::Append, "append of term 3, 1 entry behind 19@2, commit 18"),
-                (Kind::Append, "append of term 3, 2 entries behind 19@2, commit 18"),
+                (Kind::Heartbeat, "heartbeat of term 3, after entry 19 (term 2), commit 18"),
+                (Kind::Append, "append of term 3, 1 entry after entry 19 (term 2), commit 18"),
+                (Kind::Append, "append of term 3, 2 entries after entry 19 (term 2), commit 18"),
             ]
         );
     }
@@ -326,7 +324,7 @@ mod tests {
         let reply =
             |outcome| text(&Message::AppendReply(AppendReply { term: Term(5), echo: 1, outcome }));
         assert!(reply(AppendOutcome::Stale).contains("the term is 5 already"));
-        assert!(reply(AppendOutcome::Mismatch(id(7, 2))).contains(" 7@2 "));
+        assert!(reply(AppendOutcome::Mismatch(id(7, 2))).contains(" entry 7 (term 2) "));
     }
 
     #[test]
@@ -337,7 +335,7 @@ mod tests {
         let answer = Answer::Applied { entry: id(7, 2), response: command };
         let reply = Message::Reply(Reply { echo: 1, from: NodeId(1), answer });
         assert_eq!(text(&request), "client's command 2 of 6 bytes");
-        assert_eq!(text(&reply), "reply, committed as 7@2");
+        assert_eq!(text(&reply), "reply, committed as entry 7 (term 2)");
         assert_eq!((term(&request), term(&append(&[]))), (None, Some(Term(3))));
     }
 }

@@ -1,7 +1,8 @@
 //! What nodes say on standard error.
 
 use crate::simulated::kit::{
-    CALM, Cluster, Folder, Process, Scratch, eventually, free_ports, status, status_of,
+    CALM, Cluster, Folder, Process, Scratch, eventually, free_port, free_ports, run, status,
+    status_of,
 };
 
 /// What stands behind time and level in a line of the log; none if it has another form.
@@ -62,6 +63,34 @@ fn the_lines_have_their_form() {
         let is_log = |line: &str| said(line, "INFO").or_else(|| said(line, "WARN")).is_some();
         assert!(errors.lines().all(is_log), "{errors}");
     }
+}
+
+#[test]
+fn with_slow_timing_the_log_has_only_what_happened() {
+    let slow = ["--heartbeat", "6s", "--election", "20s..30s", "--log", "info"];
+    let trio = Cluster::of(3).durable().with(&slow).form();
+    let first = trio.leader();
+    let next = (first + 1) % 3;
+    let successor = trio.id(next);
+    trio[next].expect_error(" is ready");
+    trio[first].expect_error("cuts its first election timeout short");
+    assert_eq!(trio.status_of(first)["counters"]["elections"], 1);
+
+    let (id, data) = (free_port().to_string(), Folder::new("joiner"));
+    let place = ["--id", &id, "--listen", &format!("127.0.0.1:{id}"), "--data-dir", data.path()];
+    let joins = ["node", "--no-console", "--join", &trio.servers()];
+    let joiner = Process::start(&[&joins[..], &place, &slow].concat());
+    joiner.expect_error("is promoted");
+    assert!(!joiner.errors().contains("member add"), "{}", joiner.errors());
+
+    run(&["transfer", "--to", &successor.to_string(), "--servers", &trio.servers()]);
+    expect(
+        &trio[next],
+        &format!("Node {successor} was asked by the leader to take over, becoming candidate"),
+    );
+    let log = trio[next].errors();
+    let (_, later) = log.split_once(" is ready\n").unwrap();
+    assert!(!log.contains("election timeout") && !later.contains("is catching up"), "{log}");
 }
 
 #[test]

@@ -81,6 +81,11 @@ pub fn run(
             RoleName::Leader => State::Leader,
         };
         let mut state = shown.lock().unwrap_or_else(PoisonError::into_inner);
+        if (*state, now) == (State::Follower, State::Leader) {
+            // The first election is over before a view shows it.
+            let step = State::Candidate;
+            log(node, step, &format!("Node switches to state {step} in term {}", view.term));
+        }
         if *state != now {
             // Not by the exercise's table: a leader follows one of a later term.
             *state = now;

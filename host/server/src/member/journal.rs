@@ -23,7 +23,7 @@ use crate::address::from_here;
 use crate::address::roster::Roster;
 use crate::datagram::filter::Way;
 use crate::platform::HostNode;
-use crate::settings::Settings;
+use crate::settings::{Joining, Settings};
 use crate::text::entries::{Describe, content};
 use alarms::Alarms;
 use copies::Copies;
@@ -75,6 +75,8 @@ pub struct Journal {
     followers: Followers,
     /// The requests for votes since it last knew a leader.
     asking: Repeated,
+    /// Whether it asks for pre-votes, which a node that is handed the leadership skips.
+    has_timed_out: bool,
 }
 
 impl Journal {
@@ -92,7 +94,7 @@ impl Journal {
             condition: None,
             leader: None,
             first_election: FirstElection::new(node, timing),
-            outside: Outside::new(&counters),
+            outside: Outside::new(&counters, matches!(settings.joining, Joining::Asks { .. })),
             silence: Silence::default(),
             forgetful: Forgetful::default(),
             copies: Copies::default(),
@@ -112,6 +114,7 @@ impl Journal {
             messages: Messages::default(),
             followers: Followers::default(),
             asking: Repeated::default(),
+            has_timed_out: false,
         }
     }
 
@@ -151,8 +154,9 @@ impl Journal {
             if raft.leader().is_some() {
                 self.asking = Repeated::default();
             }
-            self.first_election.update(node, now);
-            self.tell_elections(id, raft.counters(), now);
+            let is_forming = self.first_election.update(node, now);
+            self.tell_elections(id, raft.counters(), is_forming, now);
+            self.has_timed_out &= raft.role() == RoleName::PreCandidate;
             self.tell_beat(id, node, now);
         }
         self.tell_room(id, node.storage().is_log_full(), now);
@@ -173,8 +177,9 @@ impl Journal {
         self.copies.update(node, roster);
         self.alarms.update(node);
         let condition = raft.condition();
-        // A leader lacks no entries: it only waits for a configuration to be committed.
-        let is_committing = role == RoleName::Leader && condition == Condition::CatchingUp;
+        // A leader or a ready member lacks no entries: it waits for a configuration to be committed.
+        let is_committing = condition == Condition::CatchingUp
+            && (role == RoleName::Leader || self.condition == Some(Condition::Ready));
         if self.condition != Some(condition) && !is_committing {
             tell_condition(node, roster, condition);
             self.condition = Some(condition);
@@ -253,7 +258,7 @@ impl Journal {
         self.refused = counters.snapshots_too_large;
     }
 
-    fn tell_elections(&mut self, id: NodeId, counters: &Counters, now: Ticks) {
+    fn tell_elections(&mut self, id: NodeId, counters: &Counters, is_forming: bool, now: Ticks) {
         let before = self.counters;
         if counters.pre_elections != before.pre_elections && log_enabled!(Level::Debug) {
             let asks = format!("Node {id} election timeout, asking whether it would be elected");
@@ -261,8 +266,14 @@ impl Journal {
                 debug!("{line}");
             }
         }
-        if counters.elections != before.elections {
-            info!("Node {id} election timeout, becoming candidate");
+        self.has_timed_out |= counters.pre_elections != before.pre_elections;
+        // The first election is logged already.
+        if counters.elections != before.elections && !is_forming {
+            let cause = match std::mem::take(&mut self.has_timed_out) {
+                true => "election timeout",
+                false => "was asked by the leader to take over",
+            };
+            info!("Node {id} {cause}, becoming candidate");
         }
         if counters.leaderships != before.leaderships {
             info!("Node {id} won election, becoming leader");

@@ -134,7 +134,9 @@ impl Session {
             if self.now() >= deadline {
                 let now = leader.map_or_else(
                     || "no leader is known".to_owned(),
-                    |leader| format!("node {leader} leads"),
+                    |leader| {
+                        format!("node {leader} leads; a node that is set never to lead declines")
+                    },
                 );
                 return Err(Failure::Unknown(format!(
                     "node {successor} was told to lead, but {now}"

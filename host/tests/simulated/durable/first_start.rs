@@ -11,7 +11,7 @@ fn a_node_that_is_in_a_cluster_says_that_its_first_start_is_over() {
     nodes.done(&["add", "3"]);
     nodes.kill_all();
     nodes.start(0);
-    nodes[0].expect_error("the option for a first start has no effect; remove it");
+    nodes[0].expect_error("the option for a first start is no longer needed; remove it");
     nodes.start(1);
     nodes.leader();
     assert_eq!(nodes.done(&["get"]), "3");

@@ -3,7 +3,9 @@
 //! A blank node has no term to campaign in. It asks the others to form a cluster instead, and leads
 //! term 1 if they accept its proposal.
 
-use coracle::{NodeId, RoleName, StateMachine, Ticks, Timing};
+use std::mem;
+
+use coracle::{RoleName, StateMachine, Ticks, Timing};
 use log::info;
 
 use crate::platform::HostNode;
@@ -12,44 +14,44 @@ use crate::report::is_first_candidate;
 /// The candidacy of a node that started blank.
 pub struct FirstElection {
     timeout: Ticks,
+    started: Option<Ticks>,
     /// Since when no majority has answered.
     since: Option<Ticks>,
-    /// Whether the candidacy is logged, or can no longer happen.
-    is_over: bool,
+    is_blank: bool,
+    is_told: bool,
 }
 
 impl FirstElection {
     /// Creates the state for a node that has not run yet.
     pub fn new<M: StateMachine>(node: &HostNode<M>, timing: Timing) -> Self {
-        let is_over = node.raft().role() != RoleName::Blank;
-        Self { timeout: timing.election_min, since: None, is_over }
+        let is_blank = node.raft().role() == RoleName::Blank;
+        Self { timeout: timing.election_min, started: None, since: None, is_blank, is_told: false }
     }
 
     /// Logs the candidacy once: after an election timeout without a majority, or before its victory.
-    pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, now: Ticks) {
-        if self.is_over {
-            return;
+    /// Returns whether the node was blank until now.
+    pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, now: Ticks) -> bool {
+        if !self.is_blank {
+            return false;
         }
         let raft = node.raft();
-        let id = raft.member().id;
-        if raft.role() != RoleName::Blank {
-            self.is_over = true;
-            if raft.role() == RoleName::Leader {
-                tell(id);
-            }
-            return;
-        }
+        let (id, started) = (raft.member().id, *self.started.get_or_insert(now));
+        self.is_blank = raft.role() == RoleName::Blank;
         // A node that waits to be added has no timer, and one that a cluster expects forms none.
-        let asks = raft.next_timeout().is_some() && !raft.is_expected();
-        if !asks || !is_first_candidate(&raft.status()) {
-            self.since = None;
-        } else if now.since(*self.since.get_or_insert(now)) >= self.timeout {
-            self.is_over = true;
-            tell(id);
+        let asks = self.is_blank && raft.next_timeout().is_some() && !raft.is_expected();
+        self.since =
+            (asks && is_first_candidate(&raft.status())).then(|| self.since.unwrap_or(now));
+        let has_timed_out = self.since.is_some_and(|since| now.since(since) >= self.timeout);
+        if (has_timed_out || raft.role() == RoleName::Leader)
+            && !mem::replace(&mut self.is_told, true)
+        {
+            if now.since(started) < self.timeout {
+                info!(
+                    "Node {id} cuts its first election timeout short: a new cluster has no leader to wait for"
+                );
+            }
+            info!("Node {id} election timeout, becoming candidate");
         }
+        true
     }
-}
-
-fn tell(id: NodeId) {
-    info!("Node {id} election timeout, becoming candidate");
 }

@@ -20,11 +20,13 @@ pub struct Outside {
     other_ids: u32,
     /// Whether a node without storage has logged how a majority can form a cluster.
     storing_told: bool,
+    /// Whether it asks a cluster to add it, so that no operator has to.
+    asks: bool,
 }
 
 impl Outside {
-    pub fn new(counters: &Counters) -> Self {
-        Self { other_ids: counters.other_ids, ..Self::default() }
+    pub fn new(counters: &Counters, asks: bool) -> Self {
+        Self { other_ids: counters.other_ids, asks, ..Self::default() }
     }
 
     /// Logs what has changed. Returns whether the node is outside any cluster.
@@ -83,9 +85,10 @@ impl Outside {
         if raft.next_timeout().is_none() {
             // It contacts no other node.
             let id = raft.member().id;
-            return info!(
-                "Node {id} waits until a running cluster takes it in: see `coracle member add`"
-            );
+            return match self.asks {
+                true => info!("Node {id} has asked to join, and waits for the leader"),
+                false => info!("Node {id} waits until a cluster adds it: see `coracle member add`"),
+            };
         }
         if raft.peers().next().is_none() {
             if raft.is_expected() {
