@@ -19,6 +19,35 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: no node knows a leader"
           description: Commands and reads wait. Start the nodes that are missing; more than half must reach each other.
+      - alert: CoracleServiceDown
+        expr: max by (job, service) (coracle_service_running + coracle_service_maintenance) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: the service {{ $labels.service }} runs nowhere"
+          description: coracle service list shows the state of each machine.
+      - alert: CoracleServiceNoStandby
+        expr: max by (job, service) (coracle_service_standbys + coracle_service_maintenance) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: no machine could take {{ $labels.service }} over"
+          description: coracle service list says why each machine is not ready.
+      - alert: CoracleServiceRestless
+        expr: max by (job, service) (coracle_service_recent_failovers) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.service }} has failed over {{ $value }} times in ten minutes"
+          description: coracle service list says why it last moved.
+      - alert: CoracleServiceWarning
+        expr: >
+          max by (job, service)
+          (coracle_service_warnings + coracle_service_failing * (1 - coracle_service_maintenance)) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.service }} fails its check, or has a warning"
+          description: coracle service list says what is wrong.
       - alert: CoracleNodeDown
         expr: up{job=~"coracle.*"} == 0
         for: 1m

@@ -64,6 +64,36 @@ impl ConfigFile {
         self.listed.iter().find(|machine| Some(&machine.name) == self.name.as_ref())
     }
 
+    /// The value of an option in `[node]`.
+    pub fn option(&self, key: &str) -> Option<&str> {
+        self.options.iter().find(|option| option.key == key)?.value()
+    }
+
+    /// The timing of this machine's node.
+    ///
+    /// # Errors
+    /// If its options contradict each other.
+    #[cfg(all(target_os = "linux", feature = "service"))]
+    pub fn timing(&self) -> Result<coracle::Timing, String> {
+        let profile = self.option("profile").map(|text| clap::ValueEnum::from_str(text, false));
+        let arguments = crate::timing::TimingArguments {
+            profile: profile.transpose()?.unwrap_or_default(),
+            heartbeat: self.option("heartbeat").map(str::parse).transpose()?,
+            election: self.option("election").map(str::parse).transpose()?,
+        };
+        arguments.timing()
+    }
+
+    /// Warnings about paths that name a folder `~`, which the operator probably took for a home.
+    pub fn tilde_warnings(&self) -> impl Iterator<Item = String> {
+        let folder = self.directory().join("~");
+        let options = self.options.iter().filter_map(|option| option.value().map(Path::new));
+        let paths = options.chain(self.key_file.as_deref()).chain([&*self.data_dir]);
+        paths.filter(move |path| path.starts_with(&folder)).map(|path| {
+            format!("{} is in a folder named ~, not in a home directory", path.display())
+        })
+    }
+
     /// The cluster's machines as this machine's node last saw them, or else as the file lists them.
     /// This machine is always among them.
     pub fn machines(&self) -> Vec<Machine> {

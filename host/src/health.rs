@@ -2,17 +2,18 @@
 
 use std::io;
 use std::process::ExitCode;
+use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
-use coracle::NodeId;
+use coracle_service::Overview;
 use coracle_store::Client;
-use coracle_store::health::{Health, Severity, check};
+use coracle_store::health::{Health, Severity};
 
 use crate::config_file::adopted_names;
-use crate::key;
 use crate::print::{complain, delivered, print};
 use crate::servers::{ServersArguments, limit};
 use crate::timing::Span;
+use crate::{key, os};
 
 /// Arguments of `coracle health`.
 #[derive(Args)]
@@ -35,25 +36,26 @@ pub fn run(arguments: &HealthArguments) -> ExitCode {
         Err(error) => return arguments.fail(&error),
     };
     limit(&mut session, Some(arguments.timeout.into()));
-    let mut health = check(&mut Client::new(session), arguments.timeout.into());
-    let mut names = adopted_names();
-    for member in &mut health.members {
-        member.name = names.remove(&NodeId(member.id));
-    }
-    arguments.report(&health)
+    let (mut client, timeout) = (Client::new(session), arguments.timeout.into());
+    arguments.report(&Overview::check(&mut client, timeout, &adopted_names(), date()))
+}
+
+/// The time since 1970. A clock before that only mislabels ages.
+pub fn date() -> Duration {
+    os::date().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 impl HealthArguments {
     /// Reports that the cluster could not be asked.
     pub fn fail(&self, error: &io::Error) -> ExitCode {
-        self.report(&Health::unknown(error.to_string()))
+        self.report(&Overview::new(Health::unknown(error.to_string()), None, &adopted_names()))
     }
 
     /// Prints a result, and returns its exit status.
-    fn report(&self, health: &Health) -> ExitCode {
+    fn report(&self, health: &Overview) -> ExitCode {
         let text = if self.json { serde_json::to_string(health) } else { Ok(health.to_string()) };
         match delivered(text.map_err(Into::into).and_then(|text| print(&text))) {
-            Ok(()) => health.verdict.status().into(),
+            Ok(()) => health.cluster.verdict.status().into(),
             Err(why) => {
                 complain(why);
                 Severity::Unknown.status().into()

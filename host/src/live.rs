@@ -1,5 +1,6 @@
 //! The gateway's backend for a single node, which adds its datagrams and peers for the live page.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
@@ -11,7 +12,7 @@ use coracle_server::address::{from_here, place};
 use coracle_server::{Counted, Handle, Roster, Session, Traffic};
 use coracle_store::Store;
 
-use crate::http;
+use crate::{config_file, http};
 
 /// The node behind a gateway.
 pub struct Node {
@@ -73,6 +74,10 @@ impl Backend for Node {
 
     fn traffic(&self) -> Option<Counted> {
         self.node.traffic()
+    }
+
+    fn names(&self) -> BTreeMap<NodeId, String> {
+        config_file::adopted_names()
     }
 
     fn scene(&self) -> Scene {

@@ -199,6 +199,7 @@ fn open<M: ThreadMachine>(
             path.display()
         );
     }
+    arguments.file.iter().flat_map(|file| file.tilde_warnings()).for_each(|it| warn!("{it}"));
     if let Some(file) = arguments.file.filter(|file| arguments.data_dir() == Some(&*file.data_dir))
     {
         cache::follow(file, &steps.handle(), Duration::from_micros(timing.heartbeat.0))?;

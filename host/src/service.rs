@@ -5,6 +5,7 @@
 mod add;
 mod addresses;
 mod check;
+mod flaws;
 mod install;
 mod interfaces;
 mod list;
@@ -12,9 +13,11 @@ mod maintenance;
 mod moving;
 mod netlink;
 mod options;
+mod remove;
 mod run;
 mod shell;
 mod site;
+mod suitable;
 mod unit_files;
 mod units;
 mod watchdog;
@@ -59,6 +62,9 @@ enum Verb {
         /// Name of the service
         #[arg(value_parser = parse_name)]
         name: String,
+        /// Only take this machine off the service's list, because it is gone for good
+        #[arg(long, value_name = "NAME")]
+        machine: Option<String>,
     },
     /// Show where each service runs, its health, and why it last moved
     List {
@@ -109,7 +115,8 @@ enum Verb {
 pub fn run(arguments: &ServiceArguments) -> ExitCode {
     let done = match &arguments.verb {
         Verb::Add(arguments) => add::run(arguments),
-        Verb::Remove { name } => add::remove(name),
+        Verb::Remove { name, machine: None } => remove::here(name),
+        Verb::Remove { name, machine: Some(machine) } => remove::gone(name, machine),
         Verb::List { name, json, servers } => list::run(name.as_deref(), *json, servers),
         Verb::Move { name, machine, servers } => moving::run(name, machine.as_deref(), servers),
         Verb::Maintenance(arguments) => maintenance::run(arguments),

@@ -49,6 +49,15 @@ impl Systemd {
         &self.directory
     }
 
+    /// Whether the machine is shutting down.
+    ///
+    /// # Errors
+    /// If systemd does not answer.
+    #[cfg(all(target_os = "linux", feature = "service"))]
+    pub fn is_stopping(&self) -> io::Result<bool> {
+        Ok(self.control(&["show", "--value", "--property=SystemState"])? == "stopping")
+    }
+
     /// Runs `systemctl`, and returns its output.
     ///
     /// # Errors

@@ -19,8 +19,17 @@ impl Source<'_> {
     /// # Errors
     /// They have the form `PATH:LINE: reason`.
     pub fn parse<T: DeserializeOwned>(&self) -> io::Result<T> {
-        toml::from_str(self.text)
-            .map_err(|error| self.error(error.span().unwrap_or(0..0), reworded(error.message())))
+        toml::from_str(self.text).map_err(|error| {
+            let span = error.span().unwrap_or(0..0);
+            let is_syntax = self.text.parse::<toml::Table>().is_err();
+            let cause = self.line_at(span.start).filter(|_| is_syntax).and_then(typing_mistake);
+            self.error(span, cause.unwrap_or_else(|| reworded(error.message())))
+        })
+    }
+
+    fn line_at(&self, offset: usize) -> Option<&str> {
+        let start = self.text.get(..offset)?.rfind('\n').map_or(0, |end| end + 1);
+        self.text[start..].lines().next()
     }
 
     /// An error in these bytes of the text.
@@ -44,6 +53,25 @@ pub fn suggest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
     let scored = known.into_iter().map(|it| (strsim::jaro_winkler(&word, &it.to_lowercase()), it));
     let best = scored.max_by(|one, other| one.0.total_cmp(&other.0));
     best.filter(|(score, _)| *score >= LEAST_SIMILARITY).map(|(_, meant)| meant)
+}
+
+/// The likely cause of a syntax error in this line, which the parser would describe misleadingly.
+fn typing_mistake(line: &str) -> Option<String> {
+    let code = line.split('#').next().unwrap_or_default();
+    let is_invisible =
+        |it: char| !it.is_ascii() && it.is_whitespace() || "\u{200b}\u{feff}".contains(it);
+    if let Some(odd) = code.chars().find(|it| is_invisible(*it)) {
+        let what = if odd == '\u{a0}' { "a no-break space" } else { "an unusual space" };
+        return Some(format!("the line has {what} (U+{:04X}): type it again", u32::from(odd)));
+    }
+    if code.contains(['\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}']) {
+        return Some("the line has typographic quotes: use plain ones, \"like these\"".to_owned());
+    }
+    let is_value = |text: &str| text.parse::<toml::Value>().is_ok();
+    let values = code.split('=').skip(1).filter_map(|rest| rest.split([',', '}']).next());
+    let mut values = values.map(str::trim).filter(|it| !it.contains(['"', '\'', '{', '[']));
+    let bare = values.find(|value| !value.is_empty() && !is_value(value))?;
+    Some(format!("text needs quotes: write \"{bare}\""))
 }
 
 /// Restates serde's messages in TOML's terms. It lists the expected keys only in their text.

@@ -1,7 +1,9 @@
 //! The interface between a gateway and the program that hosts it.
 
+use std::collections::BTreeMap;
 use std::io;
 
+use coracle::NodeId;
 use coracle_server::{Counted, Handle, Session};
 use coracle_store::Store;
 
@@ -28,6 +30,11 @@ pub trait Backend: Send + Sync + 'static {
     /// cluster.
     fn traffic(&self) -> Option<Counted> {
         None
+    }
+
+    /// The name of each member's machine, where that is known.
+    fn names(&self) -> BTreeMap<NodeId, String> {
+        BTreeMap::new()
     }
 
     /// The nodes and the network, for the live page.

@@ -40,6 +40,8 @@ pub struct Agent {
     /// Local restarts, and turns that ended in failure, since the service was last stable.
     restarts: u32,
     failed_turns: u32,
+    /// How long the next start may take to pass its check, if not the whole start period.
+    second_chance: Option<Duration>,
     /// The end of the backoff.
     retry_at: Duration,
     report: Report,
@@ -142,6 +144,7 @@ impl Agent {
             is_in_doubt: false,
             restarts: 0,
             failed_turns: 0,
+            second_chance: None,
             retry_at: Duration::ZERO,
             published: None,
         };
@@ -263,11 +266,11 @@ impl Agent {
         if is_new {
             let own = (self.report.token > 0).then(|| self.report.clone());
             let cause = own.map(|own| departure(self.placement.machine(), &own));
-            self.report.cause = Some(cause.unwrap_or_else(|| "first start".to_owned()));
+            self.report.cause = Some(cause.unwrap_or_else(|| FIRST_START.to_owned()));
             let earlier = mem::replace(&mut self.report.token, token);
             (self.report.since, self.report.left, self.report.problem) =
                 (date.as_secs(), None, None);
-            self.restarts = 0;
+            (self.restarts, self.second_chance) = (0, None);
             self.placement.begin_turn(earlier);
         }
         self.start(Step::Guard);
@@ -301,6 +304,7 @@ impl Agent {
             // The operator may have restarted it, so it gets its start period again afterwards.
             monitor.excuse(now);
         } else if let Some(why) = monitor.failure() {
+            self.second_chance = monitor.second_chance();
             self.fail(why, now);
         }
     }
@@ -358,7 +362,9 @@ impl Agent {
                     self.start(Step::Resource(next));
                 }
                 (_, None, Ok(())) => {
-                    self.phase = Phase::Running(Monitor::new(self.definition.check.clone(), now));
+                    let check = self.definition.check.clone();
+                    self.phase =
+                        Phase::Running(Monitor::new(check, self.second_chance.take(), now));
                 }
             },
             (Phase::Stopping(stop), Err(why)) => {
@@ -460,13 +466,23 @@ impl Step {
     }
 }
 
+/// Whether a service has moved for this cause without any failure.
+pub(crate) fn is_planned(cause: &str) -> bool {
+    let reason = cause.split_once(": ").map_or(cause, |(_machine, reason)| reason);
+    [FIRST_START, SHUT_DOWN, BY_REQUEST, MAINTENANCE, FAILBACK].contains(&reason)
+}
+
 /// Keeps a report within one datagram.
 fn shorten(text: &str) -> String {
     let line = text.lines().next().unwrap_or_default();
     line[..line.floor_char_boundary(200)].to_owned()
 }
 
+const FIRST_START: &str = "first start";
 const SHUT_DOWN: &str = "shut down";
+const BY_REQUEST: &str = "moved by request";
+const MAINTENANCE: &str = "maintenance";
+const FAILBACK: &str = "failback";
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(60);
 const STOP_RETRY: Duration = Duration::from_secs(1);

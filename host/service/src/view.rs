@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use coracle_store::lock::Line;
 use coracle_store::{Client, Item, StoreError};
 
-use crate::Report;
+use crate::{Details, Report};
 
 /// What the store says about one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,16 +52,19 @@ impl View {
     /// If the cluster does not answer.
     pub fn read_all(client: &mut Client) -> Result<BTreeMap<String, Self>, StoreError> {
         let lines = client.lines(None)?;
-        let items = client.list(PREFIX, |_| {})?.items;
+        Ok(Self::all(&lines, &client.list(PREFIX, |_| {})?.items))
+    }
+
+    pub(crate) fn all(lines: &[Line], items: &[Item]) -> BTreeMap<String, Self> {
         let names = items.iter().filter_map(|item| match parts(item)[..] {
             [REPORT, service, _] => Some(service),
             _ => None,
         });
         let views = names.collect::<BTreeSet<_>>().into_iter().map(|service| {
             let line = lines.iter().find(|line| line.name == lock_name(service));
-            (service.to_owned(), Self::new(service, line, &items))
+            (service.to_owned(), Self::new(service, line, items))
         });
-        Ok(views.collect())
+        views.collect()
     }
 
     /// The machine that holds the lock.
@@ -121,14 +124,32 @@ impl View {
     }
 }
 
+/// The details of each machine that has a report in the view.
+pub(crate) fn details_of(service: &str, view: &View, items: &[Item]) -> BTreeMap<String, Details> {
+    let details = items.iter().filter_map(|item| {
+        let [DETAILS, name, machine] = parts(item)[..] else { return None };
+        let report = view.reports.get(machine).filter(|_| name == service)?;
+        let value = item.value.whole().unwrap_or_default();
+        let details = serde_json::from_slice(value).unwrap_or_else(|error| {
+            let mut details = Details::default();
+            details.digest.clone_from(&report.digest);
+            details.warnings.push(format!("its details are unreadable: {error}"));
+            details
+        });
+        // An agent of 0.1.0 may have replaced the report since.
+        (details.digest == report.digest).then(|| (machine.to_owned(), details))
+    });
+    details.collect()
+}
+
 /// The transactions that change a [`View`].
 pub mod changes {
     use std::time::Duration;
 
     use coracle_store::Change;
 
-    use super::{DRAIN, MOVE, PAUSE, PREFIX, REPORT};
-    use crate::Report;
+    use super::{DETAILS, DRAIN, MOVE, PAUSE, PREFIX, REPORT};
+    use crate::{Details, Report};
 
     /// Replaces a machine's report.
     #[must_use]
@@ -137,10 +158,18 @@ pub mod changes {
         Change::new().set(key(&[REPORT, service, machine]), value)
     }
 
-    /// Deletes a machine's report, and with the `last` one the service's other keys.
+    /// Replaces a machine's details.
+    #[must_use]
+    pub fn details(service: &str, machine: &str, details: &Details) -> Change {
+        let value = serde_json::to_vec(details).expect("strings and numbers always serialize");
+        Change::new().set(key(&[DETAILS, service, machine]), value)
+    }
+
+    /// Deletes a machine's report and details, and with the `last` one the service's other keys.
     #[must_use]
     pub fn forget(service: &str, machine: &str, is_last: bool) -> Change {
         let change = Change::new().delete(key(&[REPORT, service, machine]));
+        let change = change.delete(key(&[DETAILS, service, machine]));
         if is_last { change.delete(key(&[PAUSE, service])) } else { change }
     }
 
@@ -190,6 +219,7 @@ fn parts(item: &Item) -> Vec<&str> {
 
 /// The prefix of all keys in a [`View`]. Its first byte hides them from ordinary listings.
 pub const PREFIX: &str = "\0service\0";
+const DETAILS: &str = "details";
 const DRAIN: &str = "drain";
 const MOVE: &str = "move";
 const PAUSE: &str = "pause";

@@ -53,6 +53,13 @@ fn check(file: &ConfigFile) -> io::Result<String> {
     let mut lines = vec![format!("{} is valid", file.path.display())];
     if let Some(own) = file.own() {
         let words = check_node(file)?;
+        if file.data_dir.metadata().is_ok_and(|found| !found.is_dir()) {
+            return Err(files::named(&file.data_dir)(io::ErrorKind::NotADirectory.into()));
+        }
+        if let Some(address) = file.option("http").filter(|it| file.option("etcd") == Some(it)) {
+            let path = file.path.display();
+            return Err(io::Error::other(format!("{path}: `http` and `etcd` are both {address}")));
+        }
         lines.push(format!("machine  {}", own.name));
         lines.push(format!("node     coracle node {}", words.join(" ")));
     }
@@ -78,6 +85,7 @@ fn check(file: &ConfigFile) -> io::Result<String> {
     }
     let members = cache::read(&file.data_dir);
     let warnings = file.listed.iter().filter_map(|it| warning(it, members.as_deref()));
+    let warnings = warnings.chain(file.tilde_warnings());
     warnings.for_each(|warning| complain(format_args!("warning: {warning}")));
     Ok(lines.join("\n"))
 }

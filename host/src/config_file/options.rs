@@ -100,7 +100,16 @@ fn check_value(
     }
     let names = argument.get_value_names().unwrap_or_default();
     let is_path = names.iter().any(|name| name == "FILE" || name == "DIR");
-    Ok(if is_path { directory.join(text).display().to_string() } else { text })
+    Ok(if is_path { resolve(directory, text.as_ref())?.display().to_string() } else { text })
+}
+
+/// Makes a path of the file absolute. The node and the commands may run as different users, so `~`
+/// cannot mean a home.
+pub fn resolve(directory: &Path, path: &Path) -> Result<PathBuf, String> {
+    if path.starts_with("~") && !directory.join("~").exists() {
+        return Err(format!("~ is not expanded in {}: write the absolute path", path.display()));
+    }
+    Ok(directory.join(path))
 }
 
 /// Appends the file's options to the command line of a node that names no nodes itself, and returns
@@ -150,10 +159,7 @@ pub fn node_words(
         let path = file.path.display();
         return Err(io::Error::other(format!("{path}: a node needs `name`, this machine's name")));
     };
-    let value = |key: &str| {
-        let option = file.options.iter().find(|option| option.key == key);
-        given(key).or_else(|| Some(option?.value()?.to_owned()))
-    };
+    let value = |key: &str| given(key).or_else(|| file.option(key).map(str::to_owned));
     let options = file.options.iter().filter(|option| given(&option.key).is_none());
     let mut words: Vec<String> = options.flat_map(|option| option.words.clone()).collect();
     let mut default = |key: &str, rest: &str| {

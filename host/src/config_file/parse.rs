@@ -10,7 +10,7 @@ use coracle_server::limits::MAX_NODES;
 use serde::Deserialize;
 use toml::{Spanned, Value};
 
-use super::options::Known;
+use super::options::{Known, resolve};
 use super::{ConfigFile, Machine, VERSION, default_data_dir, unknown_machine};
 use crate::files;
 use crate::machines::check_name;
@@ -54,6 +54,9 @@ pub fn parse(source: &Source<'_>) -> io::Result<ConfigFile> {
     if let Some(file) = key_file.as_ref().filter(|file| file.get_ref().as_os_str().is_empty()) {
         return Err(source.error(file.span(), "`key-file` is empty"));
     }
+    let key_file = key_file.map(|file| {
+        resolve(directory, file.get_ref()).map_err(|why| source.error(file.span(), why))
+    });
     let (mut options, mut data_dir) = (Vec::new(), default_data_dir(source.path));
     for (key, value) in &node {
         let option = match key.get_ref().as_str() {
@@ -71,7 +74,7 @@ pub fn parse(source: &Source<'_>) -> io::Result<ConfigFile> {
     Ok(ConfigFile {
         path: source.path.to_owned(),
         name: name.map(Spanned::into_inner),
-        key_file: key_file.map(|file| directory.join(file.into_inner())),
+        key_file: key_file.transpose()?,
         data_dir,
         options,
         listed,

@@ -58,7 +58,12 @@ fn an_error_names_its_line_and_what_was_meant() {
         ("\"200ms\"", "200", "9: invalid value \"200\" for `heartbeat`: \"200\" needs a unit"),
         ("\"200ms\"", "0.2", "9: `heartbeat` must be a string or a whole number"),
         ("\"wan\"", "\"fast\"", "8: invalid value \"fast\" for `profile`: it must be one of lan,"),
-        ("\"wan\"", "wan", "8: "),
+        ("\"wan\"", "wan", "8: text needs quotes: write \"wan\""),
+        ("\"b.example:9000\"", "10.0.0.2:9000", "19: text needs quotes: write \"10.0.0.2:9000\""),
+        ("priority =", "priority\u{a0}=", "10: the line has a no-break space (U+00A0)"),
+        ("\"wan\"", "\u{201c}wan\u{201d}", "8: the line has typographic quotes"),
+        ("/srv/coracle", "~/data", "7: ~ is not expanded in ~/data"),
+        ("cluster.key", "~/key", "4: ~ is not expanded in ~/key"),
         ("= 50", "= 101", "10: invalid value \"101\" for `priority`: 101 is not in 0..=100"),
         ("lease = true", "lease = \"yes\"", "12: `lease` must be true or false"),
         ("\"/srv/coracle\"", "\"\"", "7: `data-dir` is empty"),
@@ -78,6 +83,16 @@ fn an_error_names_its_line_and_what_was_meant() {
         assert!(error.starts_with(&format!("/site/coracle.toml:{expected}")), "{new}: {error}");
     }
     assert!(parse("version = 1").unwrap_err().contains("lists no server"));
+}
+
+#[test]
+fn an_existing_folder_named_tilde_keeps_its_meaning() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir(folder.path().join("~")).unwrap();
+    let (path, text) = (folder.path().join("coracle.toml"), FROZEN.replace("/srv", "~"));
+    let file = ConfigFile::parse(&Source { path: &path, text: &text }).unwrap();
+    assert_eq!(file.data_dir, folder.path().join("~/coracle"));
+    assert_eq!(file.tilde_warnings().count(), 1);
 }
 
 #[test]

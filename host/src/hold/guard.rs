@@ -24,7 +24,7 @@ mod reach;
 mod reaper;
 mod stage;
 mod tree;
-mod units;
+pub mod units;
 mod watch;
 
 use std::ffi::OsString;

@@ -1,196 +1,133 @@
-//! `coracle service add` and `remove`.
+//! `coracle service add`.
 
-use std::fs;
 use std::io::{self, Error};
-use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use coracle_service::{Definition, Health, State, Summary, View, changes};
+use coracle_service::{Definition, Health, Interval, State, Summary, View};
+use coracle_store::Client;
 
 use super::options::AddArguments;
-use super::site::{self, Site};
+use super::site::{Site, Spec};
 use super::units::Units;
-use super::{connect, install, interfaces, list};
-use crate::hold::guard::Account;
+use super::{connect, flaws, install, list, remove, suitable};
 use crate::print::{complain, give_done};
 use crate::servers::ServersArguments;
 use crate::systemd::Systemd;
 
 /// Writes a definition, and under systemd starts its agent.
 pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
-    let (site, definition) = (Site::new(&arguments.name)?, arguments.definition());
-    let systemd = Systemd::find(&site.config.path);
-    let old = earlier(&site)?;
-    check(&site, &definition, old.as_ref())
+    let site = Site::new(&arguments.name)?;
+    let old = site.load_to_replace()?;
+    let spec = with_default_ttl(&site, arguments.spec(), old.as_ref())?;
+    suitable::check(&site, &spec, old.as_ref().map(|old| &old.definition))
         .map_err(|why| Error::other(format!("{why}; nothing happened")))?;
-    let (name, is_changed) = (&site.service, old.as_ref() != Some(&definition));
-    let Some(systemd) = systemd else {
+    if let Some(flaw) = flaws::of_ttl(&site, &spec.definition)? {
+        complain(format_args!("warning: {flaw}"));
+    }
+    let (name, is_changed) = (&site.service, old.as_ref() != Some(&spec));
+    let Some(systemd) = Systemd::find(&site.config.path) else {
         if is_changed {
-            require_no_agent(&site)?;
+            site.require_no_agent()?;
         }
-        site.save(&definition)?;
+        site.save(&spec)?;
         let path = site.path();
         let hint = format!("start its agent with `coracle service run {name}`");
         return Ok(give_done(&format_args!("{name}: defined in {}; {hint}", path.display())));
     };
-    if is_changed {
-        // The old agent must stop what the old definition has started.
-        install::stop_agent(&systemd, &site)?;
-        require_no_agent(&site)?;
-    }
-    site.save(&definition)?;
-    install::install(&systemd, &site, &definition)?;
-    Ok(give_done(&outcome(&site, &definition)))
-}
-
-/// Stops the agent, and deletes what `add` has written.
-pub fn remove(name: &str) -> io::Result<ExitCode> {
-    let site = Site::new(name)?;
-    let (path, old) = (site.path(), earlier(&site)?);
-    if !path.exists() {
-        return Err(Error::other(format!(
-            "{name} is not defined here: there is no {}",
-            path.display()
-        )));
-    }
-    let systemd = Systemd::find(&site.config.path);
-    systemd.iter().try_for_each(|systemd| install::stop_agent(systemd, &site))?;
-    require_no_agent(&site)?;
-    systemd.iter().try_for_each(|systemd| install::uninstall(systemd, &site))?;
-    site::delete(&path)?;
-    if let Err(why) = forget(&site) {
-        complain(format_args!(
-            "warning: `coracle service list` will still show this machine: {why}"
-        ));
-    }
-    for unit in old.iter().flat_map(Definition::units) {
-        complain(format_args!(
-            "warning: nothing keeps {unit} from starting here now; if another machine still runs \
-             it, use `systemctl disable {unit}`"
-        ));
-    }
-    Ok(give_done(&format_args!("{name}: removed from {}", site.machine)))
-}
-
-/// The definition that is replaced or removed. A damaged one must not prevent that.
-fn earlier(site: &Site) -> io::Result<Option<Definition>> {
-    match site.load() {
-        Err(why) if why.kind() != io::ErrorKind::PermissionDenied => {
-            complain(format_args!("warning: {why}"));
-            Ok(None)
-        }
-        loaded => loaded,
-    }
-}
-
-/// Finds out now, not at the failover, that the service cannot run here.
-fn check(site: &Site, definition: &Definition, old: Option<&Definition>) -> io::Result<()> {
-    definition.validate().map_err(Error::other)?;
-    if let Some(prefer) = &definition.prefer {
-        site.config.machine(prefer).map_err(Error::other)?;
-    }
-    check_others(site, definition)?;
-    check_addresses(site, definition, old)?;
-    if let Some(units) = Units::of(site, definition)? {
-        units.check_suitable(definition.watchdog.is_some())?;
-    }
-    if let Some(device) = &definition.watchdog {
-        fs::metadata(device).map_err(|error| site::about(device, &error))?;
-    }
-    let account = Account { user: definition.user.clone(), group: None };
-    account.check()?;
-    // A unit may mount it.
-    if let Some([program, ..]) = definition.command()
-        && !definition.units().any(|unit| unit.ends_with(".mount"))
-    {
-        let named = |error| Error::other(format!("{program}: {error}"));
-        if program.contains('/') && !program.starts_with('/') {
-            return Err(Error::other(format!("{program} must be an absolute path")));
-        }
-        account.check_program(program.as_ref()).map_err(named)?;
-    }
-    Ok(())
-}
-
-/// Two agents would stop each other's resources.
-fn check_others(site: &Site, definition: &Definition) -> io::Result<()> {
-    for other in site.others()? {
-        let Some(theirs) = other.load()? else { continue };
-        let shared = definition.resources.iter().filter(|own| {
-            !matches!(own, coracle_service::Resource::Command(_))
-                && theirs.resources.iter().any(|it| it.collides(own))
-        });
-        let device = definition.watchdog.iter().filter(|it| theirs.watchdog.as_ref() == Some(it));
-        let mut shared =
-            shared.map(ToString::to_string).chain(device.map(|it| it.display().to_string()));
-        if let Some(shared) = shared.next() {
-            return Err(Error::other(format!("{shared} belongs to the service {}", other.service)));
-        }
-    }
-    Ok(())
-}
-
-fn check_addresses(site: &Site, new: &Definition, old: Option<&Definition>) -> io::Result<()> {
-    let interfaces = interfaces::all()?;
-    for address in new.addresses() {
-        let ip = address.ip();
-        let has_it = |text: &str| text.parse::<SocketAddr>().is_ok_and(|it| it.ip() == ip);
-        if let Some(machine) = site.config.machines().into_iter().find(|it| has_it(&it.address)) {
-            let name = machine.name;
-            return Err(Error::other(format!("{ip} is the address of {name}: choose a free one")));
-        }
-        let is_own = old.is_some_and(|old| old.addresses().any(|it| it.ip() == ip));
-        if let Some(holder) = interfaces.iter().find(|it| !is_own && it.prefix_of(ip).is_some()) {
-            let name = &holder.name;
-            return Err(Error::other(format!(
-                "{name} has {ip} already: remove it there, or choose a free address"
+    define(&systemd, &site, &spec, is_changed)?;
+    let settled = connect(&ServersArguments::default())
+        .and_then(|mut client| Ok((settle(&mut client, &site, &spec.definition)?, client)));
+    let (summary, mut client) = match settled {
+        Ok(settled) => settled,
+        Err(why) => {
+            return Ok(give_done(&format_args!(
+                "{name}: added; it starts once the cluster answers: {why}"
             )));
         }
-        interfaces::choose(&interfaces, address, new.interface.as_deref()).map_err(Error::other)?;
-    }
-    Ok(())
-}
-
-fn require_no_agent(site: &Site) -> io::Result<()> {
-    let name = &site.service;
-    let why = || Error::other(format!("`coracle service run {name}` is running: stop it first"));
-    site.lock_agent()?.map(drop).ok_or_else(why)
-}
-
-/// Waits a moment for the new agent, and describes the service.
-fn outcome(site: &Site, definition: &Definition) -> String {
-    let (name, begun) = (&site.service, Instant::now());
-    let read = || -> io::Result<Summary> {
-        let mut client = connect(&ServersArguments::default())?;
-        loop {
-            let view = View::read(&mut client, name).map_err(Error::other)?;
-            let summary = Summary::new(name, &view);
-            let own = summary.machines.iter().find(|it| it.name == site.machine);
-            let is_settled = own.is_some_and(|own| {
-                own.digest == definition.digest()
-                    && !matches!(own.state, State::Offline | State::Starting)
-                    && (own.state != State::Standby || summary.state == "running")
-            });
-            if is_settled && summary.health != Health::Pending || begun.elapsed() > PATIENCE {
-                return Ok(summary);
-            }
-            thread::sleep(Duration::from_millis(100));
-        }
     };
-    match read() {
-        Ok(summary) => list::text(&summary),
-        Err(why) => format!("{name}: added; it starts once the cluster answers: {why}"),
+    let runs_here = summary.machine.as_ref() == Some(&site.machine);
+    if is_changed
+        && runs_here
+        && let Some(why) = await_escape(&site, &spec.definition)?
+    {
+        let undone = match &old {
+            Some(old) => define(&systemd, &site, old, true).map(|()| "its old definition is back"),
+            None => remove::undefine(&site).map(|()| "it is not defined"),
+        };
+        return Err(Error::other(format!("{why}. {name} was stopped, and {}", undone?)));
+    }
+    note_unguarded(&site, &spec.definition, &summary);
+    Ok(give_done(&list::describe(&mut client, name)?))
+}
+
+/// Lengthens the default TTL to suit the cluster's timing. A repeated command changes nothing.
+fn with_default_ttl(site: &Site, mut spec: Spec, old: Option<&Spec>) -> io::Result<Spec> {
+    let suited = flaws::suited_ttl(site)?;
+    if spec.definition.ttl.is_none() && old != Some(&spec) && suited > spec.definition.ttl() {
+        spec.definition.ttl = Some(Interval(suited));
+    }
+    Ok(spec)
+}
+
+fn define(systemd: &Systemd, site: &Site, spec: &Spec, is_changed: bool) -> io::Result<()> {
+    if is_changed {
+        // The old agent must stop what the old definition has started.
+        install::stop_agent(systemd, site)?;
+        site.require_no_agent()?;
+    }
+    site.save(spec)?;
+    install::install(systemd, site, &spec.definition)
+}
+
+/// Waits a moment for the new agent.
+fn settle(client: &mut Client, site: &Site, definition: &Definition) -> io::Result<Summary> {
+    let (name, begun) = (&site.service, Instant::now());
+    loop {
+        let summary = Summary::new(name, &View::read(client, name).map_err(Error::other)?);
+        let own = summary.machines.iter().find(|it| it.name == site.machine);
+        let is_settled = own.is_some_and(|own| {
+            own.digest == definition.digest()
+                && !matches!(own.state, State::Offline | State::Starting)
+                && (own.state != State::Standby || summary.state == "running")
+        });
+        if is_settled && summary.health != Health::Pending || begun.elapsed() > PATIENCE {
+            return Ok(summary);
+        }
+        thread::sleep(POLL);
     }
 }
 
-fn forget(site: &Site) -> io::Result<()> {
-    let mut client = connect(&ServersArguments::default())?;
-    let view = View::read(&mut client, &site.service).map_err(Error::other)?;
-    let is_last = view.reports.keys().all(|machine| *machine == site.machine);
-    let change = changes::forget(&site.service, &site.machine, is_last);
-    client.change(&change).map(drop).map_err(Error::other)
+/// Watches units that have just started. systemd calls some started before they have done anything.
+fn await_escape(site: &Site, definition: &Definition) -> io::Result<Option<String>> {
+    let begun = Instant::now();
+    let units = Units::of(site, definition)?.filter(|_| definition.watchdog.is_none());
+    while let Some(units) = units.as_ref().filter(|_| begun.elapsed() < ESCAPE_WINDOW) {
+        if let Some(why) = units.escape()? {
+            return Ok(Some(why));
+        }
+        thread::sleep(POLL);
+    }
+    Ok(None)
+}
+
+/// Names the servers on which nothing controls the units yet.
+fn note_unguarded(site: &Site, definition: &Definition, summary: &Summary) {
+    let machines = site.config.machines().into_iter().filter(|it| !it.witness);
+    let names = machines.map(|machine| machine.name).filter(|name| *name != site.machine);
+    let others: Vec<_> =
+        names.filter(|name| summary.machines.iter().all(|it| it.name != *name)).collect();
+    let units: Vec<_> = definition.units().collect();
+    if !others.is_empty() && !units.is_empty() {
+        complain(format_args!(
+            "note: {} may still run on {} too, until you run this command there",
+            units.join(" and "),
+            others.join(" and ")
+        ));
+    }
 }
 
 const PATIENCE: Duration = Duration::from_secs(10);
+const ESCAPE_WINDOW: Duration = Duration::from_secs(1);
+const POLL: Duration = Duration::from_millis(100);

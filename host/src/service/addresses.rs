@@ -1,5 +1,10 @@
 //! Adds, extends, announces and removes virtual addresses.
+//!
+//! Linux calls the first IPv4 address of a subnet primary. It uses that one as the source of new
+//! connections, and by default deletes all others with it. A virtual address becomes primary if it is
+//! there before the machine's own, as after a restart of the network.
 
+use std::fs;
 use std::io::{self, Error};
 use std::net::IpAddr;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -16,9 +21,10 @@ use super::netlink;
 use crate::hold::guard::Fuse;
 
 /// The virtual addresses that this machine has.
-#[derive(Default)]
 pub struct Addresses {
     active: Vec<Active>,
+    /// Those of all services on this machine.
+    movable: Vec<IpAddr>,
     /// Kept open, because closing a packet socket blocks for milliseconds.
     packets: Option<OwnedFd>,
 }
@@ -34,6 +40,11 @@ struct Active {
 }
 
 impl Addresses {
+    /// Starts without any. All addresses but the `movable` ones count as the machine's own.
+    pub const fn new(movable: Vec<IpAddr>) -> Self {
+        Self { active: Vec::new(), movable, packets: None }
+    }
+
     /// Adds an address. If too little of the lock's validity is left, the next renewal adds it.
     pub fn add(
         &mut self,
@@ -52,7 +63,7 @@ impl Addresses {
     /// Removes an address, whoever has added it.
     pub fn remove(&mut self, address: Address) -> io::Result<()> {
         for active in self.active.extract_if(.., |it| it.address == address).collect::<Vec<_>>() {
-            delete(address.ip(), address.prefix(), active.index)?;
+            delete(address.ip(), address.prefix(), &active.interface.name)?;
         }
         clear(address)
     }
@@ -67,7 +78,20 @@ impl Addresses {
                 continue;
             }
             let named = |error| Error::other(format!("{address} cannot be added: {error}"));
+            protect_others(address.ip(), &active.interface.name).map_err(named)?;
+            let mut all = interfaces::all()?.into_iter();
+            let current = all.find(|it| it.name == active.interface.name);
+            let must_yield = current.as_ref().is_some_and(|it| it.precedes(address, &self.movable));
+            if now < active.expires
+                && current.is_some_and(|it| it.prefix_of(address.ip()).is_none())
+            {
+                log::warn!("{address} was removed by another program, and is added again");
+                (active.since, active.announcements) = (now, 0);
+            }
             Fuse::before(grant.before, || {
+                if must_yield {
+                    delete(address.ip(), address.prefix(), &active.interface.name)?;
+                }
                 netlink::set(address.ip(), address.prefix(), active.index, grant.seconds)
                     .map_err(named)?;
                 active.expires = now + lifetime;
@@ -87,20 +111,31 @@ impl Addresses {
 pub fn clear(address: Address) -> io::Result<()> {
     for interface in interfaces::all()? {
         if let Some(prefix) = interface.prefix_of(address.ip()) {
-            delete(address.ip(), prefix, if_nametoindex(interface.name.as_str())?)?;
+            delete(address.ip(), prefix, &interface.name)?;
         }
     }
     Ok(())
 }
 
-fn delete(ip: IpAddr, prefix: u8, index: u32) -> io::Result<()> {
+/// Makes sure that the end of this address takes no other with it, whatever ends it.
+fn protect_others(ip: IpAddr, interface: &str) -> io::Result<()> {
+    let setting = format!("/proc/sys/net/ipv4/conf/{interface}/promote_secondaries");
+    // Each change wakes the network managers.
+    if ip.is_ipv6() || fs::read(setting).is_ok_and(|value| value == b"1\n") {
+        return Ok(());
+    }
+    netlink::promote_secondaries(if_nametoindex(interface)?)
+}
+
+fn delete(ip: IpAddr, prefix: u8, interface: &str) -> io::Result<()> {
     let is_gone = |error: &Error| {
         matches!(
             error.raw_os_error().map(Errno::from_raw),
             Some(Errno::EADDRNOTAVAIL | Errno::ENODEV | Errno::ENXIO)
         )
     };
-    match netlink::delete(ip, prefix, index) {
+    let delete = || netlink::delete(ip, prefix, if_nametoindex(interface)?);
+    match protect_others(ip, interface).and_then(|()| delete()) {
         Err(error) if !is_gone(&error) => {
             Err(Error::other(format!("{ip} cannot be removed: {error}")))
         }

@@ -24,6 +24,15 @@ pub fn install(systemd: &Systemd, site: &Site, definition: &Definition) -> io::R
     systemd.control(&["enable", "--no-reload", "--now", &agent_unit(&site.service)]).map(drop)
 }
 
+/// Brings the installed units up to date with this program, as after an upgrade.
+pub fn refresh(systemd: &Systemd, site: &Site, definition: &Definition) -> io::Result<()> {
+    let mut is_changed = false;
+    for (name, text) in unit_files::all(site, definition)? {
+        is_changed |= systemd.has(&name) && systemd.install(&name, &text)?;
+    }
+    if is_changed { systemd.control(&["daemon-reload"]).map(drop) } else { Ok(()) }
+}
+
 /// Stops the agent, if it is installed. It hands the service over first.
 pub fn stop_agent(systemd: &Systemd, site: &Site) -> io::Result<()> {
     let agent = agent_unit(&site.service);

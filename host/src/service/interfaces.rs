@@ -25,6 +25,19 @@ impl Interface {
         self.addresses.iter().find(|(own, _)| *own == ip).and_then(|it| it.1.try_into().ok())
     }
 
+    /// Whether this IPv4 address is the primary one of a subnet in which the machine has its own.
+    pub fn precedes(&self, address: Address, movable: &[IpAddr]) -> bool {
+        let (ip, prefix) = (address.ip(), u32::from(address.prefix()));
+        // The kernel lists a primary address before its secondary ones.
+        let mut subnet = self.addresses.iter().filter(|(other, length)| {
+            other.is_ipv4()
+                && *length == prefix
+                && (bits(*other) ^ bits(ip)).leading_zeros() >= prefix
+        });
+        subnet.next().is_some_and(|first| first.0 == ip)
+            && subnet.any(|it| !movable.contains(&it.0))
+    }
+
     /// The length of the longest prefix that another of its addresses shares with this one.
     fn subnet_of(&self, ip: IpAddr) -> Option<u32> {
         let others =

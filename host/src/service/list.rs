@@ -2,88 +2,63 @@
 
 use std::io::{self, Error};
 use std::process::ExitCode;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
-use coracle_service::{Health, Standing, State, Summary, View};
-use coracle_store::Client;
+use coracle_service::{Overview, ServiceStatus, View};
+use coracle_store::{Client, health};
 
 use super::connect;
+use crate::config_file::adopted_names;
+use crate::health::date;
 use crate::print::{complain, give};
 use crate::servers::ServersArguments;
 use crate::toml_file::suggest;
 
 /// Prints all services, or only the named one.
 pub fn run(name: Option<&str>, is_json: bool, servers: &ServersArguments) -> io::Result<ExitCode> {
-    let mut client = connect(servers)?;
-    let views = match name {
-        Some(name) => [(name.to_owned(), find(&mut client, name)?)].into(),
-        None => View::read_all(&mut client).map_err(Error::other)?,
-    };
-    if views.is_empty() {
+    let mut services = survey(&mut connect(servers)?)?.services.unwrap_or_default();
+    if let Some(name) = name {
+        let names = || services.iter().map(|it| it.summary.service.as_str());
+        if names().all(|other| other != name) {
+            return Err(unknown(name, names()));
+        }
+        services.retain(|it| it.summary.service == name);
+    }
+    if services.is_empty() {
         if !is_json {
             complain("there are no services: define one with `coracle service add`");
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let summaries = views.iter().map(|(name, view)| Summary::new(name, view));
-    let show = |it: Summary| if is_json { serde_json::to_string(&it) } else { Ok(text(&it)) };
-    Ok(give(&summaries.map(show).collect::<Result<Vec<_>, _>>()?.join("\n")))
+    let show = |it| if is_json { serde_json::to_string(it) } else { Ok(ToString::to_string(it)) };
+    Ok(give(&services.iter().map(show).collect::<Result<Vec<_>, _>>()?.join("\n")))
+}
+
+/// Describes a service that was just added.
+pub fn describe(client: &mut Client, name: &str) -> io::Result<String> {
+    let mut services = survey(client)?.services.into_iter().flatten();
+    let service = services.find(|it| it.summary.service == name);
+    Ok(service.map_or_else(|| format!("{name}: added; its agent is starting"), |it| it.to_string()))
+}
+
+/// Reads the services, and asks the members, without whose votes no standby can take over.
+pub fn survey(client: &mut Client) -> io::Result<Overview> {
+    let services = ServiceStatus::read_all(client, date()).map_err(Error::other)?;
+    Ok(Overview::new(health::check(client, MEMBER_LIMIT), Some(services), &adopted_names()))
 }
 
 /// The view of a service that some machine has defined.
 pub fn find(client: &mut Client, name: &str) -> io::Result<View> {
     let mut all = View::read_all(client).map_err(Error::other)?;
-    all.remove(name).ok_or_else(|| {
-        Error::other(match suggest(name, all.keys().map(String::as_str)) {
-            Some(other) => format!("there is no service {name}; did you mean {other}?"),
-            None => format!("there is no service {name}: see `coracle service list`"),
-        })
+    all.remove(name).ok_or_else(|| unknown(name, all.keys().map(String::as_str)))
+}
+
+fn unknown<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Error {
+    Error::other(match suggest(name, known) {
+        Some(other) => format!("there is no service {name}; did you mean {other}?"),
+        None => format!("there is no service {name}: see `coracle service list`"),
     })
 }
 
-/// Describes a service in a few lines.
-pub fn text(summary: &Summary) -> String {
-    let mut head = format!("{}: {}", summary.service, summary.state);
-    head.extend(summary.machine.as_ref().map(|machine| format!(" on {machine}")));
-    if summary.state == "running" {
-        head.extend(summary.since.map(|since| format!(" for {}", age(since))));
-    }
-    head.extend((summary.health != Health::Unchecked).then(|| format!(", {}", summary.health)));
-    head.extend(summary.maintenance.then_some(", in maintenance"));
-    let mut lines = vec![head];
-    let is_notable = |it: &&Standing| {
-        Some(&it.name) != summary.machine.as_ref() || it.problem.is_some() || it.maintenance
-    };
-    let machines = summary.machines.iter().filter(is_notable);
-    lines.extend(machines.map(|it| format!("  {}: {}", it.name, standing(it))));
-    lines.extend(summary.last_move.as_ref().map(|why| format!("  last move: {why}")));
-    if summary.definitions_differ {
-        let digests = summary.machines.iter().map(|it| format!("{} has {}", it.name, it.digest));
-        let digests = digests.collect::<Vec<_>>().join(", ");
-        lines.push(format!("  warning: the definitions differ: {digests}"));
-    }
-    lines.join("\n")
-}
-
-/// Describes the state of a service on one machine.
-pub fn standing(machine: &Standing) -> String {
-    let mut text = machine.state.to_string();
-    text.push_str(match (machine.state == State::Maintenance, machine.maintenance) {
-        (true, false) => " of the service",
-        (false, true) => ", in maintenance",
-        _ => "",
-    });
-    text.extend(machine.problem.as_ref().map(|problem| format!(": {problem}")));
-    text
-}
-
-/// The time since this date, in its largest unit.
-fn age(since: u64) -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    match now.as_secs().saturating_sub(since) {
-        seconds @ 0..120 => format!("{seconds}s"),
-        seconds @ 120..7200 => format!("{}m", seconds / 60),
-        seconds @ 7200..172_800 => format!("{}h", seconds / 3600),
-        seconds => format!("{}d", seconds / 86_400),
-    }
-}
+/// How long a member that is down delays the list.
+const MEMBER_LIMIT: Duration = Duration::from_secs(1);

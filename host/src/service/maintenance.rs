@@ -57,6 +57,9 @@ pub fn run(arguments: &MaintenanceArguments) -> io::Result<ExitCode> {
         None if is_on => await_handover(&mut client, &name),
         None => Ok(()),
     };
+    if is_on && arguments.service.is_none() {
+        warn_if_indispensable(&mut client, &name);
+    }
     if let Err(status) = waited {
         return Ok(ExitCode::from(status));
     }
@@ -64,6 +67,19 @@ pub fn run(arguments: &MaintenanceArguments) -> io::Result<ExitCode> {
         complain(format_args!("warning: cannot tell what else is in maintenance: {why}"));
     }
     Ok(give_done(&format_args!("{name}: {} maintenance", if is_on { "in" } else { "out of" })))
+}
+
+/// Maintenance usually comes before a shutdown.
+fn warn_if_indispensable(client: &mut Client, machine: &str) {
+    match list::survey(client).map(|overview| overview.why_indispensable(machine)) {
+        Ok(None) => {}
+        Ok(Some(why)) => complain(format_args!(
+            "warning: do not shut {machine} down now: {why}, so all services would stop"
+        )),
+        Err(why) => {
+            complain(format_args!("warning: cannot tell if {machine} may shut down: {why}"));
+        }
+    }
 }
 
 /// Names the services and machines that remain in maintenance, since each has its own flag.

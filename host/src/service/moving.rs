@@ -48,8 +48,7 @@ fn target<'a>(name: &str, view: &'a View, to: Option<&'a str>) -> Result<&'a str
     }
     let summary = Summary::new(name, view);
     let others = summary.machines.iter().filter(|it| Some(&*it.name) != view.holder());
-    let others: Vec<_> =
-        others.map(|it| format!("; {}: {}", it.name, list::standing(it))).collect();
+    let others: Vec<_> = others.map(|machine| format!("; {machine}")).collect();
     let Some(to) = to else {
         let next = view.line.iter().find(|machine| Some(machine.as_str()) != view.holder());
         let none = || format!("no other machine is ready{}", others.concat());
@@ -57,7 +56,7 @@ fn target<'a>(name: &str, view: &'a View, to: Option<&'a str>) -> Result<&'a str
     };
     match summary.machines.iter().find(|it| it.name == to) {
         Some(_) if view.is_in_line(to) => Ok(to),
-        Some(machine) => Err(format!("{to} is not ready: {}", list::standing(machine))),
+        Some(machine) => Err(machine.to_string().replacen(':', " is not ready:", 1)),
         None => Err(format!("{name} is not defined on {to}{}", others.concat())),
     }
 }

@@ -1,4 +1,4 @@
-//! The two rtnetlink(7) requests that add and delete an address.
+//! The rtnetlink(7) requests that add and delete an address.
 
 use std::io::{self, Error};
 use std::net::IpAddr;
@@ -9,8 +9,8 @@ use netlink_packet_core::{
     NLMSG_ERROR, NetlinkBuffer, NetlinkHeader,
 };
 use nix::libc::{
-    AF_INET, AF_INET6, IFA_ADDRESS, IFA_CACHEINFO, IFA_F_NODAD, IFA_LOCAL, RT_SCOPE_UNIVERSE,
-    RTM_DELADDR, RTM_NEWADDR,
+    AF_INET, AF_INET6, IFA_ADDRESS, IFA_CACHEINFO, IFA_F_NODAD, IFA_LOCAL, IFLA_AF_SPEC,
+    RT_SCOPE_UNIVERSE, RTM_DELADDR, RTM_NEWADDR, RTM_SETLINK,
 };
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, send, socket,
@@ -29,6 +29,22 @@ pub fn set(ip: IpAddr, prefix: u8, index: u32, seconds: u32) -> io::Result<()> {
 
 pub fn delete(ip: IpAddr, prefix: u8, index: u32) -> io::Result<()> {
     request(RTM_DELADDR, 0, &message(ip, prefix, index, 0))
+}
+
+/// Sets `promote_secondaries` on an interface. Unlike `/proc/sys`, this works in containers too.
+#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the constant fits")]
+pub fn promote_secondaries(index: u32) -> io::Result<()> {
+    let setting = (IPV4_DEVCONF_PROMOTE_SECONDARIES, 1_u32.to_ne_bytes().to_vec());
+    let outwards = [IFLA_INET_CONF, AF_INET as u16, IFLA_AF_SPEC];
+    let (kind, value) = outwards.into_iter().fold(setting, |(kind, value), outer| {
+        let mut nested = Vec::new();
+        append(&mut nested, &DefaultNla::new(kind, value));
+        (outer, nested)
+    });
+    // An `ifinfomsg` that changes no flags.
+    let mut body = [0, index, 0, 0].map(u32::to_ne_bytes).concat();
+    append(&mut body, &DefaultNla::new(kind, value));
+    request(RTM_SETLINK, 0, &body)
 }
 
 /// Encodes an `ifaddrmsg` and the address.
@@ -71,3 +87,7 @@ fn request(kind: u16, flags: u16, body: &[u8]) -> io::Result<()> {
     let code = ErrorBuffer::new_checked(answer.payload()).map_err(Error::other)?.code();
     code.map_or(Ok(()), |code| Err(Error::from_raw_os_error(-code.get())))
 }
+
+// From linux/if_link.h and linux/ip.h.
+const IFLA_INET_CONF: u16 = 1;
+const IPV4_DEVCONF_PROMOTE_SECONDARIES: u16 = 20;

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use coracle_service::{Address, Check, Definition, Interval, Probe, Resource};
 
+use super::site::Spec;
+
 /// `coracle service add`.
 #[derive(Args)]
 pub struct AddArguments {
@@ -35,6 +37,12 @@ pub struct AddArguments {
     /// Ignore failed checks this long after a start, until one passes [default: 60s]
     #[arg(long, value_name = "TIME", requires = "check")]
     start_period: Option<Interval>,
+    /// Check that each machine must pass to get the service, such as 'ping -c1 -W1 GATEWAY'
+    ///
+    /// It runs every second, also on a standby. A machine that fails it hands the service over, but
+    /// only if another one passes it.
+    #[arg(long, value_name = "CHECK")]
+    ready_check: Option<Probe>,
     /// Restart a failed service on the same machine this often before it moves [default: 1]
     #[arg(long, value_name = "COUNT")]
     restarts: Option<u32>,
@@ -44,10 +52,11 @@ pub struct AddArguments {
     /// Move back to the preferred machine once it has been ready this long [default: never]
     #[arg(long, value_name = "TIME", requires = "prefer")]
     failback: Option<Interval>,
-    /// How long the lock outlives a dead machine [default: 2.5s, or 10s with --watchdog]
+    /// How long the lock outlives a dead machine [default: 2.5s; 10s with --watchdog or the
+    /// profile wan; 60s with the profile quiet]
     ///
-    /// At least 1s; 2s with an address; 5s with --watchdog. Use 10s with --profile wan, and 60s
-    /// with --profile quiet. Above 10s, all machines must use the same value.
+    /// At least 1s; 2s with an address; 5s with --watchdog. Above 10s, all machines must use the
+    /// same value.
     #[arg(long, value_name = "TIME")]
     ttl: Option<Interval>,
     /// Self-fencing: let this watchdog device reset the machine if the service does not stop in time
@@ -78,8 +87,8 @@ struct ResourcesByKind {
 }
 
 impl AddArguments {
-    /// The definition that the options describe. It has not been validated.
-    pub fn definition(&self) -> Definition {
+    /// The service that the options describe. It has not been validated.
+    pub fn spec(&self) -> Spec {
         let check = self.check.clone().map(Check::new).map(|usual| Check {
             interval: self.check_interval.unwrap_or(usual.interval),
             timeout: self.check_timeout.unwrap_or(usual.timeout),
@@ -87,7 +96,7 @@ impl AddArguments {
             failures: self.check_failures.unwrap_or(usual.failures),
             probe: usual.probe,
         });
-        Definition {
+        let definition = Definition {
             ttl: self.ttl,
             prefer: self.prefer.clone(),
             failback: self.failback,
@@ -98,7 +107,8 @@ impl AddArguments {
             on_change: self.on_change.clone(),
             resources: self.resources.0.clone(),
             check,
-        }
+        };
+        Spec { definition, ready_check: self.ready_check.clone() }
     }
 }
 

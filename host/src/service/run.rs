@@ -8,6 +8,7 @@ mod place;
 mod readiness;
 mod resources;
 
+use std::env;
 use std::io::{self, Error};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -15,50 +16,82 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use coracle_service::{Action, Agent, Event, State, Step};
+use coracle_service::{Action, Agent, Details, Event, State, Step};
 use coracle_store::lock::{Place, now};
 
+use super::install;
 use super::site::Site;
 use super::units::Units;
 use super::watchdog::Watchdog;
 use crate::os::thread::JoinHandle;
 use crate::servers::ServersArguments;
+use crate::systemd::Systemd;
 use crate::threads::spawn;
 use crate::{logging, signals};
 use announcer::Announcer;
 use cluster::{Cluster, Publisher};
 use place::Queue;
-use readiness::Readiness;
+use readiness::{Finding, Readiness};
 use resources::Resources;
 
 /// Runs the agent of a service until a signal.
 pub fn run(name: &str, servers: &ServersArguments) -> io::Result<ExitCode> {
     let site = Site::new(name)?;
-    let definition = site.load()?.ok_or_else(|| {
+    let spec = site.load()?.ok_or_else(|| {
         let path = site.path();
         Error::other(format!("there is no {}: see `coracle service add`", path.display()))
     })?;
     let record = site.lock_agent()?;
     let record = record.ok_or_else(|| Error::other(format!("{name} has an agent already")))?;
+    let definition = spec.definition.clone();
+    // An agent that was started by hand need not be the program that the units name.
+    let systemd =
+        Systemd::find(&site.config.path).filter(|_| env::var_os("NOTIFY_SOCKET").is_some());
+    if let Some(Err(why)) = systemd.as_ref().map(|it| install::refresh(it, &site, &definition)) {
+        log::warn!("{name}: its units may be those of an earlier version: {why}");
+    }
     let cluster = Cluster::new(&site, servers.look_up()?);
     let units = Units::of(&site, &definition)?.map(Arc::new);
     let (sender, inputs) = channel();
-    let (inbox, signalled) = (Inbox(sender.clone()), Inbox(sender));
-    signals::heed(move || _ = signalled.send(Input::Event(Event::Terminate)), || {})?;
+    let inbox = Inbox(sender);
+    heed_signals(systemd, inbox.clone())?;
     logging::hurry();
     let mut runner = Runner {
         announcer: Announcer::new(&site, &definition)?,
-        readiness: readiness::watch(&definition, units.clone(), inbox.clone())?,
+        readiness: Readiness::watch(&site, &spec, units.clone(), &inbox)?,
+        has_standby: false,
+        details: Details::new(&definition),
         publisher: cluster.publisher()?,
         queue: Queue::new(cluster.clone(), &definition, record, inbox.clone())?,
-        resources: Resources::new(site.clone(), definition.clone(), units, inbox.clone())?,
+        resources: Resources::new(site.clone(), definition.clone(), units.clone(), inbox.clone())?,
         watchdog: definition.watchdog.clone().map(Watchdog::new),
         agent: Agent::new(&site.machine, definition.clone()),
         inputs,
     };
+    readiness::watch_flaws(site, spec, units, &inbox)?;
     cluster.watch(definition.ttl(), inbox)?;
     while runner.turn()? {}
     runner.finish().map(|()| ExitCode::SUCCESS)
+}
+
+/// Ends the agent at a signal. A stop may take any time, except while the machine shuts down.
+fn heed_signals(systemd: Option<Systemd>, inbox: Inbox) -> io::Result<()> {
+    let ((signal, signalled), told) = (channel(), inbox.clone());
+    let limit = move || {
+        let Some(systemd) = systemd.filter(|_| signalled.recv().is_ok()) else { return };
+        thread::sleep(SHUTDOWN_LIMIT);
+        while !systemd.is_stopping().inspect_err(|why| log::warn!("{why}")).unwrap_or(false) {
+            thread::sleep(SHUTDOWN_LIMIT / 10);
+        }
+        told.send(Input::OutOfTime);
+    };
+    spawn("shutdown", limit)?;
+    let terminate = move || {
+        inbox.send(Input::Event(Event::Terminate));
+        // Without systemd nobody listens.
+        let _told = signal.send(());
+    };
+    signals::heed(terminate, || {})
 }
 
 /// An agent, and its connections to the machine and the cluster.
@@ -69,6 +102,9 @@ struct Runner {
     publisher: Publisher,
     queue: Queue,
     readiness: Readiness,
+    /// Whether another machine is in the queue.
+    has_standby: bool,
+    details: Details,
     resources: Resources,
     watchdog: Option<Watchdog>,
 }
@@ -80,7 +116,11 @@ enum Input {
     Outcome(u64, Event),
     /// The place that the request with this number has got.
     Place(u64, Arc<Place>),
-    Readiness(Readiness),
+    Finding(Finding),
+    /// All current flaws of the definition.
+    Flaws(Vec<String>),
+    /// The machine shuts down, and the service has not stopped in time.
+    OutOfTime,
     /// The place has news.
     Wake,
 }
@@ -129,6 +169,7 @@ impl Runner {
             Input::Event(event) => {
                 if let Event::View(view) = &event {
                     self.announcer.compare(view);
+                    self.has_standby = view.line.len() > 1;
                 }
                 self.agent.handle(event, now());
             }
@@ -136,8 +177,14 @@ impl Runner {
                 self.agent.handle(event, now());
             }
             Input::Place(request, place) => self.queue.adopt(request, place)?,
-            Input::Readiness(readiness) => self.readiness = readiness,
-            Input::Outcome(..) | Input::Wake => {}
+            Input::Finding(finding) => self.readiness.take(finding),
+            Input::Flaws(flaws) if flaws != self.details.warnings => {
+                self.announcer.warn(&flaws);
+                self.details.warnings = flaws;
+                self.publisher.send(None, &self.details);
+            }
+            Input::OutOfTime => return Err(Error::other(OUT_OF_TIME)),
+            Input::Outcome(..) | Input::Flaws(_) | Input::Wake => {}
         }
         Ok(())
     }
@@ -160,7 +207,8 @@ impl Runner {
             Action::Stop(step) => self.resources.stop(step),
             Action::Check => self.resources.check(),
             Action::Publish(report) => {
-                self.publisher.send(report);
+                self.details.note(&report);
+                self.publisher.send(Some(report), &self.details);
                 Ok(())
             }
             Action::Exit => Ok(()),
@@ -170,7 +218,8 @@ impl Runner {
     fn check_readiness(&mut self) {
         let is_active = self.agent.report().state.is_active();
         let fed = self.feed(false).map_err(|why| why.to_string());
-        self.agent.handle(Event::Ready(fed.and(self.readiness.verdict(is_active))), now());
+        let verdict = self.readiness.verdict(is_active, self.has_standby);
+        self.agent.handle(Event::Ready(fed.and(verdict)), now());
     }
 
     fn feed(&mut self, is_required: bool) -> io::Result<()> {
@@ -201,3 +250,7 @@ fn say(service: &str, what: impl std::fmt::Display) {
 
 /// How long an exit waits for the release, the last report and the hook.
 const FAREWELL: Duration = Duration::from_secs(5);
+/// Longer than systemd's default timeout for the stop of a unit.
+const SHUTDOWN_LIMIT: Duration = Duration::from_secs(120);
+const OUT_OF_TIME: &str = "the service has not stopped within two minutes, and the machine shuts down: \
+    its processes are killed, and its lock is left to expire";

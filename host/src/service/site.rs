@@ -6,10 +6,13 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use coracle_service::Definition;
+use coracle_service::{Definition, Probe};
 use rustix::process::geteuid;
+use serde::Deserialize;
+use toml::Spanned;
 
 use crate::config_file::{self, ConfigFile};
+use crate::print::complain;
 use crate::toml_file::Source;
 use crate::{files, hold};
 
@@ -19,6 +22,39 @@ pub struct Site {
     pub service: String,
     pub machine: String,
     pub config: &'static ConfigFile,
+}
+
+/// The contents of a service's file.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Spec {
+    pub definition: Definition,
+    /// What this machine must pass to get the service. It may differ between machines.
+    pub ready_check: Option<Probe>,
+}
+
+impl Spec {
+    fn parse(source: &Source<'_>) -> io::Result<Self> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "kebab-case")]
+        struct Local {
+            ready_check: Option<Spanned<Probe>>,
+        }
+        let Local { ready_check } = source.parse()?;
+        // A definition refuses unknown keys. Errors must keep their line numbers.
+        let mut text = source.text.to_owned();
+        if let Some(value) = ready_check.as_ref().map(Spanned::span) {
+            let entry = text[..value.start].rfind('\n').map_or(0, |end| end + 1)..value.end;
+            text.replace_range(entry, &"\n".repeat(source.text[value].matches('\n').count()));
+        }
+        let definition = Source { text: &text, ..*source }.parse()?;
+        Ok(Self { definition, ready_check: ready_check.map(Spanned::into_inner) })
+    }
+
+    fn text(&self) -> Result<String, toml::ser::Error> {
+        let line =
+            |probe: &Probe| format!("ready-check = {}\n", toml::Value::from(probe.to_string()));
+        Ok(self.ready_check.iter().map(line).chain([toml::to_string(&self.definition)?]).collect())
+    }
 }
 
 impl Site {
@@ -40,7 +76,7 @@ impl Site {
     ///
     /// # Errors
     /// When it is invalid, or another user could have written it.
-    pub fn load(&self) -> io::Result<Option<Definition>> {
+    pub fn load(&self) -> io::Result<Option<Spec>> {
         let path = self.path();
         if !fs::exists(&path).map_err(|error| about(&path, &error))? {
             return Ok(None);
@@ -48,17 +84,32 @@ impl Site {
         [self.config.directory(), &self.directory(), &path]
             .into_iter()
             .try_for_each(check_trust)?;
-        let definition: Definition = Source { path: &path, text: &files::read(&path)? }.parse()?;
-        definition.validate().map_err(|why| Error::other(format!("{}: {why}", path.display())))?;
-        Ok(Some(definition))
+        let spec = Spec::parse(&Source { path: &path, text: &files::read(&path)? })?;
+        let named = |why| Error::other(format!("{}: {why}", path.display()));
+        spec.definition.validate().map_err(named)?;
+        Ok(Some(spec))
+    }
+
+    /// Reads a definition that is replaced or removed. A damaged one must not prevent that.
+    ///
+    /// # Errors
+    /// When this user may not read it.
+    pub fn load_to_replace(&self) -> io::Result<Option<Spec>> {
+        match self.load() {
+            Err(why) if why.kind() != ErrorKind::PermissionDenied => {
+                complain(format_args!("warning: {why}"));
+                Ok(None)
+            }
+            loaded => loaded,
+        }
     }
 
     /// Writes its definition, which may contain secrets.
     ///
     /// # Errors
     /// When that fails.
-    pub fn save(&self, definition: &Definition) -> io::Result<()> {
-        let text = toml::to_string(definition).map_err(Error::other)?;
+    pub fn save(&self, spec: &Spec) -> io::Result<()> {
+        let text = spec.text().map_err(Error::other)?;
         hold::prepare(&self.directory()).map_err(|error| about(&self.directory(), &error))?;
         files::replace(&self.path(), &text, 0o600, None).map(drop)
     }
@@ -102,6 +153,17 @@ impl Site {
             Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(error)) => Err(about(&path, &error)),
         }
+    }
+
+    /// Checks that no agent runs.
+    ///
+    /// # Errors
+    /// When one does.
+    pub fn require_no_agent(&self) -> io::Result<()> {
+        let name = &self.service;
+        let why =
+            || Error::other(format!("`coracle service run {name}` is running: stop it first"));
+        self.lock_agent()?.map(drop).ok_or_else(why)
     }
 
     fn directory(&self) -> PathBuf {

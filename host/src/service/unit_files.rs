@@ -3,6 +3,9 @@
 //! Each of the user's units is bound to a *guard* unit, which kills them at the lock's deadline,
 //! whatever has become of the agent. A suspended guard is killed by a kernel timer, and systemd
 //! then kills the units.
+//!
+//! The guard is ordered after nothing, so it closes no ordering cycle, however early a unit starts.
+//! At shutdown the agent stops it last.
 
 use std::env;
 use std::io::{self, Error};
@@ -11,6 +14,7 @@ use std::path::Path;
 use coracle_service::Definition;
 
 use super::site::Site;
+use crate::hold::guard::units::timer_slack;
 
 /// The name of the unit that runs a service's agent.
 pub fn agent_unit(service: &str) -> String {
@@ -25,6 +29,11 @@ pub fn guard_unit(service: &str) -> String {
 /// The file name of its drop-ins. It sorts last, so that it overrides others.
 pub fn drop_in_name(service: &str) -> String {
     format!("zz-coracle-{service}.conf")
+}
+
+/// Whether a unit's drop-in orders it after the service's earlier units.
+pub fn is_ordered(unit: &str) -> bool {
+    unit.ends_with(".service") || unit.ends_with(".mount")
 }
 
 /// All files, by their path in the directory of units.
@@ -78,7 +87,7 @@ WantedBy=multi-user.target
 }
 
 fn guard(site: &Site, program: &str, units: &[&str], clear: &str) -> io::Result<String> {
-    let (service, agent, fifo) = (&site.service, agent_unit(&site.service), site.fifo());
+    let (service, fifo) = (&site.service, site.fifo());
     let services = units.iter().filter(|unit| unit.ends_with(".service")).map(|unit| quoted(unit));
     let services = services.collect::<Vec<_>>().join(" ");
     let kill = match services.as_str() {
@@ -89,7 +98,7 @@ fn guard(site: &Site, program: &str, units: &[&str], clear: &str) -> io::Result<
         "{HEAD}
 [Unit]
 Description=coracle guard of the service {service}
-After={agent}
+DefaultDependencies=no
 ConditionPathExists={}
 StartLimitIntervalSec=0
 
@@ -109,14 +118,22 @@ CPUWeight=10000
 fn drop_in(site: &Site, unit: &str, earlier: &[&str]) -> String {
     let (guard, fifo) = (guard_unit(&site.service), site.fifo());
     // At shutdown systemd stops the units, in reverse. A socket comes before its service anyway.
-    let is_ordered = unit.ends_with(".service") || unit.ends_with(".mount");
-    let earlier = if is_ordered { earlier } else { &[] };
+    let earlier = if is_ordered(unit) { earlier } else { &[] };
     let after = [[guard.as_str()].as_slice(), earlier].concat().join(" ");
     let rest = if unit.ends_with(".service") {
-        "\n[Service]\n# coracle decides between a restart and a move.\nRestart=no\n"
+        format!(
+            "
+[Service]
+# coracle decides between a restart and a move.
+Restart=no
+# All processes inherit this value, so coracle finds those that leave the unit.
+TimerSlackNSec={}
+",
+            timer_slack(unit)
+        )
     } else {
-        // By default it is ordered before the basic system, and so before the guard.
-        "DefaultDependencies=no\nConflicts=shutdown.target\nBefore=shutdown.target\n"
+        // By default it would stop only after the basic system, and so after the agent.
+        "DefaultDependencies=no\nConflicts=shutdown.target\nBefore=shutdown.target\n".to_owned()
     };
     format!(
         "{HEAD}

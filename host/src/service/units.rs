@@ -1,16 +1,18 @@
 //! Starts, stops and inspects a service's systemd units. All calls block.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Error};
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coracle_service::{Definition, Event};
 
 use super::site::Site;
-use super::unit_files::guard_unit;
+use super::unit_files::{agent_unit, guard_unit, is_ordered};
+use crate::hold::guard::units::{Escaped, escaped, kill_escaped};
 use crate::systemd::Systemd;
 
 /// The units of a service, and their guard.
@@ -74,6 +76,32 @@ impl Units {
         Ok(())
     }
 
+    /// Why the given order of the units contradicts their own, if it does. The order between the
+    /// `replaced` units comes from an old definition, and does not count.
+    pub fn misordered(&self, replaced: &[&str]) -> io::Result<Option<String>> {
+        for (place, unit) in self.names.iter().enumerate().rev().skip(1) {
+            let before = self.predecessors(unit, replaced)?;
+            let mut later = self.names[place + 1..].iter().filter(|it| is_ordered(it));
+            if let Some(other) = later.find(|it| before.contains(*it)) {
+                return Ok(Some(format!(
+                    "systemd starts {other} before {unit}, so this order makes a cycle: give \
+                     --unit {other} first"
+                )));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Why a kill of the units would miss one of their processes, if it would.
+    pub fn escape(&self) -> io::Result<Option<String>> {
+        Ok(escaped(&self.names)?.first().map(|Escaped { unit, group, .. }| {
+            format!(
+                "{unit} moves a process out of its control group, to {group}, as `su -` does. Use \
+                 User= or setpriv instead, or add --watchdog /dev/watchdog"
+            )
+        }))
+    }
+
     /// Why they could not be started under the guard, if so.
     pub fn obstacle(&self) -> io::Result<Option<String>> {
         Ok(self.show(&self.names, "LoadState,BindsTo")?.into_iter().find_map(|(unit, it)| {
@@ -106,7 +134,24 @@ impl Units {
 
     /// Stops a unit, for as long as that takes.
     pub fn stop(&self, unit: &str) -> io::Result<()> {
-        let Err(error) = self.systemd.control(&["stop", "--", unit]) else { return Ok(()) };
+        let (sender, outcome) = channel();
+        let stopped = thread::scope(|scope| {
+            scope.spawn(move || sender.send(self.systemd.control(&["stop", "--", unit])));
+            let (begun, mut is_hurried) = (Instant::now(), false);
+            loop {
+                match outcome.recv_timeout(STOP_POLL) {
+                    Ok(stopped) => return stopped,
+                    Err(RecvTimeoutError::Timeout) if is_hurried => {}
+                    Err(RecvTimeoutError::Timeout) => {
+                        let warn = |why: &Error| log::warn!("{}: {why}", self.service);
+                        let hurried = self.hurry(unit, begun.elapsed()).inspect_err(warn);
+                        is_hurried = hurried.unwrap_or(false);
+                    }
+                    Err(error) => return Err(Error::other(error)),
+                }
+            }
+        });
+        let Err(error) = stopped else { return Ok(()) };
         // It may not exist.
         if self.show(&[unit.to_owned()], "ActiveState")?.iter().all(|(_, it)| it.is_down()) {
             return Ok(());
@@ -115,19 +160,35 @@ impl Units {
         Err(Error::other(format!("{unit} does not stop: see `journalctl -u {unit}`")))
     }
 
+    /// During a shutdown, lets a unit stop out of turn if it would wait for the agent, or has waited
+    /// for long. Returns whether it did.
+    fn hurry(&self, unit: &str, waited: Duration) -> io::Result<bool> {
+        let is_due = self.systemd.is_stopping()?
+            && (waited > SHUTDOWN_ORDER
+                || self.predecessors(&agent_unit(&self.service), &[])?.contains(unit));
+        if is_due {
+            let mode = "--job-mode=ignore-dependencies";
+            self.systemd.control(&["stop", "--no-block", mode, "--", unit])?;
+        }
+        Ok(is_due)
+    }
+
     /// Stops the guard, after its FIFO was deleted, and confirms that nothing is left.
     pub fn stop_guard(&self) -> io::Result<()> {
         self.stop(&self.guard)?;
         let mut problem = String::new();
         for _ in 0..CONFIRM_ATTEMPTS {
             let all = self.show(&self.names, "ActiveState,ControlGroup")?;
-            let Some((unit, _)) = all.iter().find(|(_, it)| !it.is_down() || it.has_processes())
-            else {
+            let active = all.iter().find(|(_, it)| !it.is_down() || it.has_processes());
+            if let Some((unit, _)) = active {
+                problem = format!("{unit} does not stop: see `systemctl status {unit}`");
+                // `KillMode=process` leaves some. If this fails, they are found again.
+                let _killed = self.systemd.control(&["kill", "--signal=KILL", "--", unit]);
+            } else if kill_escaped(&self.names)? {
+                "a process that has left its unit does not stop".clone_into(&mut problem);
+            } else {
                 return Ok(());
-            };
-            problem = format!("{unit} does not stop: see `systemctl status {unit}`");
-            // `KillMode=process` leaves some. If this fails, they are found again.
-            let _killed = self.systemd.control(&["kill", "--signal=KILL", "--", unit]);
+            }
             thread::sleep(CONFIRM_PAUSE);
         }
         Err(Error::other(problem))
@@ -141,9 +202,9 @@ impl Units {
         else {
             return Ok(Event::Inspected(Ok(())));
         };
-        let system = self.systemd.control(&["show", "--value", "--property=SystemState"])?;
+        let is_stopping = self.systemd.is_stopping()?;
         Ok(match it.get("Result") {
-            _ if system.trim() == "stopping" => Event::Terminate,
+            _ if is_stopping => Event::Terminate,
             _ if *unit == self.guard => Event::Unguarded,
             "success" | "" => Event::Inspected(Err(format!("{unit} has stopped"))),
             result => Event::Inspected(Err(format!("{unit} has failed ({result})"))),
@@ -157,6 +218,24 @@ impl Units {
         services
             .map(|it| fs::read_link(format!("/run/systemd/units/invocation:{it}")).ok())
             .collect()
+    }
+
+    /// All units that are ordered before this one, directly or not. The order between the `ignored`
+    /// ones does not count.
+    fn predecessors(&self, unit: &str, ignored: &[&str]) -> io::Result<BTreeSet<String>> {
+        let (mut all, mut latest) = (BTreeSet::new(), vec![unit.to_owned()]);
+        while !latest.is_empty() {
+            let mut found = Vec::new();
+            for (unit, it) in self.show(&latest, "After")? {
+                // systemd quotes names with a backslash.
+                let names = it.get("After").split_whitespace();
+                let names = names.map(|name| name.trim_matches('"').replace("\\\\", "\\"));
+                let counts = |name: &str| !ignored.contains(&unit) || !ignored.contains(&name);
+                found.extend(names.filter(|name| counts(name) && all.insert(name.clone())));
+            }
+            latest = found;
+        }
+        Ok(all)
     }
 
     fn show<'a>(&self, units: &'a [String], names: &str) -> io::Result<Vec<(&'a str, Properties)>> {
@@ -236,3 +315,6 @@ const DELEGATORS: [&str; 12] = [
 ];
 const CONFIRM_ATTEMPTS: u32 = 20;
 const CONFIRM_PAUSE: Duration = Duration::from_millis(25);
+const STOP_POLL: Duration = Duration::from_millis(250);
+/// How long a unit waits during a shutdown for those that should stop before it.
+const SHUTDOWN_ORDER: Duration = Duration::from_secs(10);

@@ -39,6 +39,9 @@ pub struct Health {
     versions: Versions,
     /// The locks that are held or awaited. `None` if they could not be read.
     pub locks: Option<Vec<Lock>>,
+    /// Lines that `Display` prints after the locks. [`check`] leaves them to the caller.
+    #[serde(skip)]
+    pub notes: Vec<String>,
     /// How full the store is. `None` if that could not be read.
     pub store: Option<Usage>,
     /// The problems, the worst first.
@@ -156,8 +159,10 @@ fn observe(session: &mut Session, limit: Duration) -> Result<Observed, Failure> 
     let statuses = told.iter().map(|(_, status)| *status).collect();
     let mut observed = Observed { members: list.members, statuses, peers: Vec::new() };
     let leader = observed.leader().filter(|leader| leader.role == RoleName::Leader);
-    let is_leader = |(_, status): &&(SocketAddr, Status)| Some(status) == leader;
-    if let Some((address, _)) = told.iter().find(is_leader) {
+    // Before a cluster has formed, any node knows which others it waits for.
+    let source = leader.or(observed.statuses.first().filter(|_| observed.members.is_empty()));
+    let is_source = |(_, status): &&(SocketAddr, Status)| Some(status) == source;
+    if let Some((address, _)) = told.iter().find(is_source) {
         let failure = |error| Failure::Refused(format!("no socket for another session: {error}"));
         let peers = session.with_servers(&[server(*address)]).map_err(failure)?.peers();
         // Without them, members that only the leader reaches count as down.
@@ -174,6 +179,12 @@ impl Health {
         let problem = Problem::new(Severity::Unknown, "no_answer", reason, remedy);
         let summary = "the cluster cannot be asked".to_owned();
         Self { summary, problems: vec![problem], ..Self::default() }.concluded()
+    }
+
+    /// Adds a problem that the caller has found, and updates the verdict.
+    pub fn add_problem(&mut self, problem: Problem) {
+        self.problems.push(problem);
+        *self = std::mem::take(self).concluded();
     }
 
     fn read_store(&mut self, client: &mut Client, has_locks: bool) -> Result<(), StoreError> {
@@ -212,7 +223,9 @@ impl From<Line> for Lock {
 }
 
 impl Problem {
-    const fn new(
+    /// Creates a problem that concerns no single node.
+    #[must_use]
+    pub const fn new(
         severity: Severity,
         kind: &'static str,
         text: String,

@@ -91,3 +91,38 @@ tests:
         exp_samples:
           - {labels: '{job="bytes"}', value: 1}
           - {labels: '{job="keys"}', value: 1}
+  - name: services that are well, down, in maintenance, and restless
+    interval: 1m
+    input_series:
+      - {series: 'coracle_service_running{job="coracle",service="well"}', values: '1x8'}
+      - {series: 'coracle_service_maintenance{job="coracle",service="well"}', values: '0x8'}
+      - {series: 'coracle_service_standbys{job="coracle",service="well"}', values: '1x8'}
+      - {series: 'coracle_service_recent_failovers{job="coracle",service="well"}', values: '2x8'}
+      - {series: 'coracle_service_warnings{job="coracle",service="well"}', values: '0x8'}
+      - {series: 'coracle_service_failing{job="coracle",service="well"}', values: '0x8'}
+      - {series: 'coracle_service_running{job="coracle",service="down"}', values: '0x8'}
+      - {series: 'coracle_service_maintenance{job="coracle",service="down"}', values: '0x8'}
+      - {series: 'coracle_service_standbys{job="coracle",service="down"}', values: '0x8'}
+      - {series: 'coracle_service_recent_failovers{job="coracle",service="down"}', values: '0x8'}
+      - {series: 'coracle_service_warnings{job="coracle",service="down"}', values: '0x8'}
+      - {series: 'coracle_service_failing{job="coracle",service="down"}', values: '0x8'}
+      - {series: 'coracle_service_running{job="coracle",service="paused"}', values: '0x8'}
+      - {series: 'coracle_service_maintenance{job="coracle",service="paused"}', values: '1x8'}
+      - {series: 'coracle_service_standbys{job="coracle",service="paused"}', values: '0x8'}
+      - {series: 'coracle_service_recent_failovers{job="coracle",service="paused"}', values: '0x8'}
+      - {series: 'coracle_service_warnings{job="coracle",service="paused"}', values: '0x8'}
+      - {series: 'coracle_service_failing{job="coracle",service="paused"}', values: '1x8'}
+      - {series: 'coracle_service_running{job="coracle",service="restless"}', values: '1x8'}
+      - {series: 'coracle_service_maintenance{job="coracle",service="restless"}', values: '0x8'}
+      - {series: 'coracle_service_standbys{job="coracle",service="restless"}', values: '1x8'}
+      - {series: 'coracle_service_recent_failovers{job="coracle",service="restless"}', values: '3x8'}
+      - {series: 'coracle_service_warnings{job="coracle",service="restless"}', values: '1x8'}
+      - {series: 'coracle_service_failing{job="coracle",service="restless"}', values: '0x8'}
+    promql_expr_test:
+      - expr: count by (alertname, service) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="CoracleServiceDown",service="down"}', value: 1}
+          - {labels: '{alertname="CoracleServiceNoStandby",service="down"}', value: 1}
+          - {labels: '{alertname="CoracleServiceRestless",service="restless"}', value: 1}
+          - {labels: '{alertname="CoracleServiceWarning",service="restless"}', value: 1}

@@ -234,8 +234,14 @@ fn a_node_that_is_stuck_is_reported_at_once_whatever_the_number_of_probes() {
 
 /// The prefix of all names, and metrics that need a witness, a lock or a certificate. The tests of
 /// those check them.
-const OCCASIONAL: [&str; 7] = [
+const OCCASIONAL: [&str; 13] = [
     "coracle_",
+    "coracle_service_running",
+    "coracle_service_failing",
+    "coracle_service_maintenance",
+    "coracle_service_standbys",
+    "coracle_service_recent_failovers",
+    "coracle_service_warnings",
     "coracle_copies",
     "coracle_lock_held",
     "coracle_lock_waiting",

@@ -36,7 +36,7 @@ fn waiting(at: SocketAddr, lock: &str) -> Value {
 }
 
 /// Runs `coracle hold`.
-pub fn hold(nodes: &Cluster, words: &[&str]) -> Process {
+fn hold(nodes: &Cluster, words: &[&str]) -> Process {
     Process::start(&[&["hold", "--servers", &nodes.servers()], words].concat())
 }
 

@@ -171,3 +171,26 @@ fn a_gateway_follows_the_members_when_its_server_is_removed() {
     assert!(eventually(|| put(b"after") == 200));
     assert_eq!(get(nodes.web[1], "/v1/kv/a").text(), "after");
 }
+
+#[test]
+#[cfg(all(target_os = "linux", feature = "service"))]
+fn the_metrics_keep_a_service_whose_agent_is_dead() {
+    let (mut a, _) = crate::kit::machine::Machine::first("a");
+    let [web] = free_ports().map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+    a.node = None;
+    a.node = Some(a.spawn(&["node", "--http", &web.to_string()]));
+    let token = format!("authorization: Bearer {}", a.done(&["key", "http"]).trim());
+    let has = |metric: &str, value: u8| {
+        let line = format!("\ncoracle_service_{metric}{{service=\"shop\"}} {value}\n");
+        let page = || ask(web, "GET /metrics", &[&token], b"");
+        eventually(|| TcpStream::connect(web).is_ok() && page().text().contains(&line))
+    };
+    a.done(&["service", "add", "shop", "--", "sleep", "600"]);
+    let agent = a.spawn(&["service", "run", "shop"]);
+    assert!(has("running", 1));
+    for metric in ["failing", "maintenance", "standbys", "recent_failovers", "warnings"] {
+        assert!(has(metric, 0), "{metric}");
+    }
+    drop(agent);
+    assert!(has("running", 0));
+}

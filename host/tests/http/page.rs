@@ -6,10 +6,11 @@ mod browser;
 use std::env::var_os;
 use std::fs::File;
 use std::io::Write;
+use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
-use crate::kit::{Cluster, Process, base_port, free_port, loopback};
-use crate::locks::hold;
+use crate::kit::machine::Machine;
+use crate::kit::{Process, base_port, eventually, free_port, loopback};
 use browser::Browser;
 
 /// Three nodes with a prompt, and the address of their page.
@@ -170,26 +171,32 @@ fn the_columns_of_status_line_up_even_on_a_phone() {
 #[test]
 #[ignore = "needs chromium: run tests/run http"]
 fn an_operator_sees_who_holds_a_service_its_failover_and_a_witness() {
-    let mut nodes = Cluster::of(3).witness().serve();
-    let folder = tempfile::tempdir().unwrap();
-    let machine = |nodes: &Cluster, who: &str, lock: &str| {
-        let directory = folder.path().join(who.replace('/', ""));
-        hold(
-            nodes,
-            &["--who", who, "--ttl", "8s", "--directory", directory.to_str().unwrap(), lock],
-        )
+    let (mut first, invitation) = Machine::first("machine-1");
+    let mut second = Machine::joined("machine-2", &invitation, &[]);
+    let mut third = Machine::joined("machine-3", &invitation, &["--witness"]);
+    let web = format!("127.0.0.1:{}", free_port());
+    second.node = None;
+    second.node = Some(second.spawn(&["node", "--http", &web]));
+    let serve = |machine: &Machine| {
+        machine.done(&[
+            "service", "add", "shop", "--ttl", "8s", "--check", "true", "--", "sleep", "600",
+        ]);
+        machine.spawn(&["service", "run", "shop"])
     };
-    let mut first = machine(&nodes, "machine-1", "shop");
-    let browser = Browser::open(&format!("http://{}/", nodes.web[1]), 1280, "light");
+    let agent = serve(&first);
+    assert!(eventually(|| TcpStream::connect(&web).is_ok()));
+    let token = second.done(&["key", "http"]);
+    let browser = Browser::open(&format!("http://{web}/#token={}", token.trim()), 1280, "light");
     let shows = |id: &str, text: &str| {
         browser.expect(&format!(
             "return document.getElementById({id:?}).innerText.includes({text:?})"
         ));
     };
-    shows("summary", ": shop is held by machine-1");
-    let _second = machine(&nodes, "machine-2", "shop");
-    shows("lock-list", "shop\tmachine-1\tmachine-2\t");
-    shows("member-list", "Node 3\twitness\tup\tnone: it only votes");
+    shows("summary", "Warning: shop is running on machine-1");
+    let _standby = serve(&second);
+    shows("summary", "Healthy: shop is running on machine-1");
+    shows("service-list", "machine-2: standby");
+    shows("member-list", "machine-3 (node 3)	witness	up	none: it only votes");
 
     click(&browser, "Raft");
     leader(&browser);
@@ -198,11 +205,12 @@ fn an_operator_sees_who_holds_a_service_its_failover_and_a_witness() {
     assert!(!witness.contains("behind") && !witness.contains("follower"), "{witness}");
     click(&browser, "Operations");
 
-    first.kill();
-    nodes[0].kill();
-    shows("summary", ": shop is held by machine-2");
+    drop(agent);
+    first.node = None;
+    shows("summary", ": shop is running on machine-2");
+    shows("service-list", "shop\trunning, healthy\tmachine-2");
     shows("failover-list", "shop: machine-1 → machine-2");
-    shows("member-list", "Node 1\tvoter\tdown");
+    shows("member-list", "machine-1 (node 1)\tvoter\tdown");
     shows("problem-list", "node 1");
     assert!(!browser.text("#summary").starts_with("Healthy"));
     if let Some(file) = var_os("OPERATIONS_PICTURE") {
@@ -211,8 +219,19 @@ fn an_operator_sees_who_holds_a_service_its_failover_and_a_witness() {
 
     // Names are text, and fit a phone.
     let name = format!("<img src=x>{}", "long".repeat(25));
-    let _third = machine(&nodes, &name, &name);
-    shows("summary", &format!("{name} is held by {name}"));
+    let directory = second.path("run");
+    let _holder = second.spawn(&[
+        "hold",
+        "--who",
+        &name,
+        "--directory",
+        &directory,
+        &name,
+        "--",
+        "sleep",
+        "600",
+    ]);
+    shows("lock-list", &format!("{name}\t{name}"));
     assert_eq!(browser.run("return document.querySelectorAll('img').length"), 0);
     browser.resize(360, 900);
     let page = "document.documentElement";
@@ -221,9 +240,9 @@ fn an_operator_sees_who_holds_a_service_its_failover_and_a_witness() {
     assert_eq!(browser.complaints(), Vec::<serde_json::Value>::new());
 
     // The last verdict must not outlive its source.
-    nodes[2].kill();
-    shows("summary", "Critical: lock holders are unknown");
-    nodes[1].kill();
+    third.node = None;
+    shows("summary", "Critical: services and locks are unknown");
+    second.node = None;
     shows("summary", "Unknown: no report from this node");
 }
 

@@ -234,6 +234,69 @@ fn maintenance_of_a_service_waits_for_its_agent() {
 }
 
 #[test]
+fn health_and_the_list_say_whether_a_service_would_survive() {
+    let mut trio = Cluster::steady(&[]);
+    let pair = Pair::new("service-health", &trio.servers());
+    let expect_health = |status, part: &str| {
+        let health = || run_in(&["health", "--servers", &pair.servers], &[]);
+        let is_so = |it: Ended| it.code == Some(status) && it.output.contains(part);
+        assert!(eventually(|| is_so(health())), "{:?}", health());
+    };
+    let mut a = pair.start("a", &["--ttl", "10s"]);
+    expect_health(1, "WARNING: the service shop has no ready standby");
+    let mut b = pair.start("b", &["--ttl", "10s"]);
+    expect_health(0, "; b: standby\n");
+    pair.refused("a", &["remove", "shop", "--machine", "b"], "the agent on b is running");
+
+    let spare = (trio.leader() + 1) % 3;
+    trio[spare].kill();
+    pair.expect(&["b: unready: it could not take over, because the vote of node "]);
+    let warned = pair.run("b", &["maintenance", "on"]).errors;
+    assert!(warned.contains("do not shut b down now"), "{warned}");
+
+    for agent in [&mut b, &mut a] {
+        agent.signal(Signal::TERM);
+        assert!(agent.status().success());
+    }
+    expect_health(2, "CRITICAL: the service shop runs nowhere");
+    for machine in ["a", "b"] {
+        pair.done("a", &["remove", "shop", "--machine", machine]);
+    }
+    expect_health(1, "does not answer");
+}
+
+#[test]
+fn a_machine_that_fails_its_ready_check_hands_over_only_to_one_that_passes() {
+    let trio = Cluster::steady(&[]);
+    let pair = Pair::new("service-ready", &trio.servers());
+    let start = |machine: &str| {
+        let check = format!("test ! -e {}", pair.path(&format!("cut.{machine}")));
+        pair.start(machine, &["--ttl", "10s", "--ready-check", &check])
+    };
+    let _a = start("a");
+    pair.expect_runs("a\n");
+    fs::write(pair.path("cut.b"), "").unwrap();
+    let _b = start("b");
+    pair.expect(&["running on a", "b: unready: the ready check has failed: status 1"]);
+    fs::rename(pair.path("cut.b"), pair.path("cut.a")).unwrap();
+    pair.expect(&["running on b", "a: unready", "last move: a: the ready check has failed"]);
+    pair.expect_runs("a\nb\n");
+}
+
+#[test]
+fn the_default_ttl_follows_the_profile_unless_the_service_exists() {
+    let pair = Pair::alone("service-profile");
+    pair.done("a", &["add", "old", "--", "true"]);
+    let text =
+        pair.read("a/coracle.toml").replace("[machines]", "[node]\nprofile = 'wan'\n[machines]");
+    fs::write(pair.path("a/coracle.toml"), text).unwrap();
+    pair.done("a", &["add", "new", "--", "true"]);
+    assert!(pair.read("a/services/new.toml").contains("ttl = \"10s\""));
+    let warned = pair.run("a", &["add", "old", "--", "true"]).errors;
+    assert!(warned.contains("use --ttl 10s") && !pair.read("a/services/old.toml").contains("ttl"));
+}
+
+#[test]
 fn add_refuses_what_cannot_work_and_writes_nothing() {
     let pair = Pair::alone("service-refusals");
     for (words, part) in [
@@ -246,6 +309,9 @@ fn add_refuses_what_cannot_work_and_writes_nothing() {
         (&["shop", "--address", "192.0.2.9/24", "--ttl", "1s"], "ttl must be 2s to 60s"),
         (&["shop", "--prefer", "nobody", "--", "true"], "nobody"),
         (&["shop", "--check", "https://localhost/", "--", "true"], "use a command"),
+        (&["shop", "--check", "localhost:80/up", "--", "true"], "write http://localhost:80/up"),
+        (&["shop", "--ready-check", "no-such-tool -q", "--", "true"], "not a command here"),
+        (&["shop", "--check", "test 'x", "--", "true"], "syntax error"),
         (&["shop", "--", "/no/such/program"], "/no/such/program: No such file"),
     ] {
         pair.refused("a", &[&["add"], words].concat(), part);

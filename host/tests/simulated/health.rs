@@ -1,6 +1,6 @@
 //! `coracle health`.
 
-use crate::simulated::kit::{Cluster, await_health, eventually, run};
+use crate::simulated::kit::{Cluster, Process, await_health, eventually, free_ports, run};
 
 #[test]
 fn the_exit_status_follows_the_members_as_they_die() {
@@ -46,4 +46,13 @@ fn a_mistake_in_the_call_is_unknown_and_not_critical() {
         let ended = run(&[&["health"], &words[..]].concat());
         assert_eq!(ended.code, Some(3), "{words:?}: {ended:?}");
     }
+}
+
+#[test]
+fn a_cluster_that_has_not_formed_names_the_nodes_that_it_waits_for() {
+    let [own, second, third] = free_ports().map(|port| port.to_string());
+    let _node = Process::start(&["node", "-m", &own, "-o", &second, &third]);
+    let text =
+        await_health(&format!("127.0.0.1:{own}"), 2, "has not formed yet; it waits for node ");
+    assert!([second, third].iter().all(|id| text.contains(&format!(" node {id}"))), "{text}");
 }

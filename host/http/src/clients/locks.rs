@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coracle::Epoch;
-use coracle_machines::store::{Answer, LOCK_PREFIX, Query};
+use coracle_machines::store::LOCK_PREFIX;
 use coracle_store::lock::{Claim, Line, LocalDriver, LockOptions, LockStatus, Place};
 use coracle_store::{Client, StoreError, Until};
 use tokio::task::spawn_blocking;
@@ -116,13 +116,7 @@ impl Waiter {
 /// All locks, or one. Unlike [`Client::lines`] this never raises the cluster's level, so monitoring
 /// may call it.
 pub fn lines(client: &mut Client, name: Option<&str>) -> Result<Vec<Line>, StoreError> {
-    let any = Query::List { prefix: LOCK_PREFIX, after: None };
-    let has_places =
-        client.session().ask(&any, |bytes| match postcard::from_bytes(bytes).ok()? {
-            Answer::Keys { keys, .. } => Some(!keys.is_empty()),
-            _ => None,
-        })?;
-    if has_places == Some(true) { client.lines(name) } else { Ok(Vec::new()) }
+    if client.has_prefix(LOCK_PREFIX)? { client.lines(name) } else { Ok(Vec::new()) }
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

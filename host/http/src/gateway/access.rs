@@ -247,6 +247,12 @@ fn read_tokens<const ALLOW_READABLE: bool>(paths: &[PathBuf]) -> io::Result<Vec<
         let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
         let lines = lines.filter(|it| !it.is_empty() && !it.starts_with('#'));
         let tokens: Option<Vec<_>> = lines.map(parse_token).collect();
+        if tokens.iter().flatten().any(|(_, token)| token.starts_with(['"', '\''])) {
+            let path = path.display();
+            log::warn!(
+                "{path}: a token starts with a quote, which clients must send as part of it"
+            );
+        }
         tokens.filter(|tokens| !tokens.is_empty()).ok_or_else(|| {
             let why = format!(
                 "it must have a token on each line, of at least {MIN_TOKEN_BYTES} letters and digits, such as \

@@ -103,7 +103,7 @@ function showMoment() {
   const messages = isStopped ? player.listed : news.length > 0 ? news : player.messages;
   show(find("sequence"), around(messages, chosen ?? messages.at(-1)), chosen, ids, choose);
   write(find("words"), chosen ? inWords(chosen) : "");
-  write(find("meaning"), chosen ? meaning(chosen) : "Stop to read on, or choose a message.");
+  write(find("meaning"), chosen ? meaning(chosen) : "Choose a message to see what it means. Stop pauses the list.");
   timeline.draw();
 }
 

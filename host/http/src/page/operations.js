@@ -1,4 +1,4 @@
-// The operator's view: the verdict of `coracle health`, locks with their holders, and recent failovers.
+// The operator's view: the verdict of `coracle health`, services, locks, members and recent failovers.
 
 import { element, find, write } from "./elements.js";
 import { ask } from "./requests.js";
@@ -6,10 +6,13 @@ import { isShown, setHeadline } from "./views.js";
 
 const INTERVAL_MS = 2000;
 const TIMEOUT_MS = 8000;
+const SERVICE_LOCK = "service/";
 const VERDICTS = { ok: "Healthy", warning: "Warning", critical: "Critical", unknown: "Unknown" };
 
 /** The current content of each list. Redrawing an unchanged one would drop the reader's selection. */
 const drawn = new Map();
+/** The machine of each member, where that is known. */
+let names = new Map();
 let timer;
 let isBusy = false;
 
@@ -37,23 +40,38 @@ async function read(path) {
   return response.json();
 }
 
-function showHealth({ verdict, summary, problems, members, locks, store }) {
-  setHeadline("operations", `${VERDICTS[verdict] ?? verdict}: ${services(locks)}`, `${capitalized(summary)}.`, verdict);
+function showHealth({ verdict, summary, problems, members, services, locks, store }) {
+  names = new Map(members.map(({ id, name }) => [id, name]));
+  const others = locks?.filter(({ name }) => !services?.some(({ service }) => name === SERVICE_LOCK + service));
+  setHeadline("operations", `${VERDICTS[verdict] ?? verdict}: ${activity(services, others)}`, `${capitalized(summary)}.`, verdict);
   find("problems").hidden = problems.length === 0;
   fill("problem-list", problems, problem);
-  write(find("no-locks"), locks ? "No lock is held or waited for." : "The locks cannot be read now.");
-  fill("lock-list", locks ?? [], lock);
+  write(find("no-services"), services ? "No service is defined." : "The services cannot be read now.");
+  fill("service-list", services ?? [], service);
+  find("locks").hidden = !others?.length;
+  fill("lock-list", others ?? [], lock);
   fill("member-list", members, member);
   write(find("store"), store ? usage(store) : "");
 }
 
-/** Shows who is active: a lock's holder, which need not be the Raft leader. */
-function services(locks) {
-  if (!locks) return "lock holders are unknown";
+/** Says where the services run and who holds the locks, which need not be the Raft leader. */
+function activity(services, locks) {
+  if (!services || !locks) return "services and locks are unknown";
   const held = locks.filter(({ holder }) => holder !== null);
-  if (held.length === 0) return "no lock is held";
+  const stopped = services.filter(({ machine }) => machine === null).length;
+  if (services.length > 2) return `${services.length - stopped} of ${services.length} services run`;
+  if (services.length > 0) return services.map(({ service, state, machine }) => `${service} is ${state}${machine ? ` on ${machine}` : ""}`).join(", ");
+  if (held.length === 0) return "no service is defined, and no lock is held";
   if (held.length > 2) return `${held.length} locks are held`;
   return held.map(({ name, holder }) => `${name} is held by ${holder}`).join(", ");
+}
+
+function service({ service, state, machine, health, maintenance, machines, last_move }) {
+  const notes = [state, health !== "unchecked" && health, maintenance && "in maintenance"].filter(Boolean);
+  const others = machines.filter(({ name }) => name !== machine).map(({ name, state, problem }) =>
+    element("div", {}, [name, state, problem].filter(Boolean).join(": ")));
+  const shown = element("span", { class: machine || maintenance ? "" : "critical" }, notes.join(", "));
+  return row(service, shown, machine ?? "none", element("div", {}, ...(others.length > 0 ? others : ["none"])), last_move ?? "");
 }
 
 function problem({ severity, text, remedy }) {
@@ -66,17 +84,23 @@ function lock({ name, holder, token, waiting }) {
   return row(name, holder ?? "not granted yet", waiting.join(", ") || "nobody", `${token ?? ""}`);
 }
 
-function member({ id, address, part, witness, up, state, behind, stored }) {
+function member({ id, name, address, part, witness, up, state, behind, stored }) {
   const role = witness && state === "follower" ? "up" : state;
-  const progress = behind === null ? "unknown" : behind > 0 ? `${behind} entries behind` : "up to date";
+  const progress = behind === null ? "unknown" : behind > 0 ? `${behind} ${behind === 1 ? "entry" : "entries"} behind` : "up to date";
   const data = witness ? "none: it only votes" : stored === false ? `${progress}, in memory only` : progress;
-  return row(`Node ${id}`, witness ? "witness" : part, element("span", { class: up ? "" : "critical" }, role), data, address ?? "");
+  return row(name ? `${name} (node ${id})` : `Node ${id}`, witness ? "witness" : part, element("span", { class: up ? "" : "critical" }, role), data, address ?? "");
 }
 
 function failover({ time, kind, lock, from, to, term }) {
   const date = new Date(time * 1000);
-  let text = `Raft leader: node ${from} → node ${to}, term ${term}`;
-  if (kind === "lock") text = `${lock}: ${from ?? "nobody"} → ${to ?? "nobody"}`;
+  const node = (id) => names.get(id) ?? `node ${id}`;
+  let text = `Raft leader: ${node(from)} → ${node(to)}, term ${term}`;
+  if (kind === "lock") {
+    // An agent adds a random number to its machine's name.
+    const isService = lock.startsWith(SERVICE_LOCK);
+    const holder = (who) => (isService ? who?.split(" ")[0] : who) ?? "nobody";
+    text = `${isService ? lock.slice(SERVICE_LOCK.length) : lock}: ${holder(from)} → ${holder(to)}`;
+  }
   return element("li", {}, element("time", { datetime: date.toISOString() }, date.toLocaleString()), text);
 }
 

@@ -7,9 +7,10 @@ mod exposition;
 mod failovers;
 mod metrics;
 mod process;
+mod services;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::Extension;
 use axum::extract::State;
@@ -18,7 +19,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use coracle::{Condition, NodeId, RoleName, Status};
 use coracle_server::{Listing, Report, Versions};
-use coracle_store::health::{Health, check};
+use coracle_service::Overview;
 use serde::Serialize;
 
 use super::Routes;
@@ -31,11 +32,15 @@ pub use failovers::Failovers;
 
 pub(super) fn routes(failovers: Arc<Failovers>) -> Routes {
     let queries = Queries {
-        report: CachedQuery::new(|client| Ok(client.session().report()?)),
-        listing: CachedQuery::new(|client| Ok(client.session().listing(TIMEOUT)?)),
-        health: CachedQuery::new(|client| Ok(check(client, HEALTH_STEP))),
-        contents: CachedQuery::new(Contents::read),
-        versions: CachedQuery::new(|client| {
+        report: CachedQuery::new(|client, _| Ok(client.session().report()?)),
+        listing: CachedQuery::new(|client, _| Ok(client.session().listing(TIMEOUT)?)),
+        health: CachedQuery::new(|client, backend| {
+            // A clock before 1970 only mislabels ages.
+            let date = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            Ok(Overview::check(client, HEALTH_STEP, &backend.names(), date))
+        }),
+        contents: CachedQuery::new(|client, _| Contents::read(client)),
+        versions: CachedQuery::new(|client, _| {
             Ok(Versions::of(&client.session().statuses(VERSIONS_LIMIT)?))
         }),
     };
@@ -54,7 +59,7 @@ pub(super) fn routes(failovers: Arc<Failovers>) -> Routes {
 struct Queries {
     report: CachedQuery<Report>,
     listing: CachedQuery<Listing>,
-    health: CachedQuery<Health>,
+    health: CachedQuery<Overview>,
     contents: CachedQuery<Contents>,
     versions: CachedQuery<Versions>,
 }
@@ -114,13 +119,20 @@ async fn metrics(
     let leads = report.as_ref().is_some_and(|report| report.status.role == RoleName::Leader);
     let (contents, versions) = if leads {
         let (contents, versions) = (&queries.contents, &queries.versions);
-        let both = tokio::join!(contents.get(Arc::clone(&clients)), versions.get(clients));
+        let both =
+            tokio::join!(contents.get(Arc::clone(&clients)), versions.get(Arc::clone(&clients)));
         (both.0.ok(), both.1.unwrap_or_default())
     } else {
         (None, Arc::default())
     };
     let expiry = expiry.map(|expiry| expiry.0);
-    let page = metrics::page(report.as_deref(), traffic, contents.as_deref(), &versions, expiry);
+    let mut page =
+        metrics::page(report.as_deref(), traffic, contents.as_deref(), &versions, expiry);
+    if contents.is_some_and(|contents| contents.has_services)
+        && let Ok(overview) = queries.health.get(clients).await
+    {
+        page.push_str(&services::page(overview.services.as_deref().unwrap_or_default()));
+    }
     ([(header::CONTENT_TYPE, exposition::CONTENT_TYPE)], page).into_response()
 }
 

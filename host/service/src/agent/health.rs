@@ -12,8 +12,12 @@ pub(super) struct Monitor {
     started: Duration,
     /// `None` while a check runs.
     check_at: Option<Duration>,
-    /// Whether a check has passed, which ends the start period.
-    has_passed: bool,
+    /// How long the first check took to pass, which ends the start period.
+    passed_after: Option<Duration>,
+    /// After a restart for a failed check, the time by which a check must have passed.
+    second_chance: Option<Duration>,
+    /// Whether the last check failed after that time.
+    is_overdue: bool,
     /// Counted failures in a row.
     failures: u32,
     /// Why the last check failed.
@@ -23,12 +27,18 @@ pub(super) struct Monitor {
 }
 
 impl Monitor {
-    pub(super) const fn new(check: Option<Check>, now: Duration) -> Self {
+    pub(super) const fn new(
+        check: Option<Check>,
+        second_chance: Option<Duration>,
+        now: Duration,
+    ) -> Self {
         Self {
             check,
             started: now,
             check_at: Some(now),
-            has_passed: false,
+            passed_after: None,
+            second_chance,
+            is_overdue: false,
             failures: 0,
             problem: None,
             fault: None,
@@ -42,8 +52,11 @@ impl Monitor {
 
     pub(super) fn on_check(&mut self, outcome: Result<(), String>, now: Duration) {
         let Some(check) = &self.check else { return };
-        self.has_passed |= outcome.is_ok();
-        let counts = self.has_passed || self.started + check.start_period.0 <= now;
+        let age = now.saturating_sub(self.started);
+        self.passed_after = self.passed_after.or(outcome.is_ok().then_some(age));
+        let has_passed = self.passed_after.is_some();
+        self.is_overdue = !has_passed && self.second_chance.is_some_and(|limit| limit <= age);
+        let counts = has_passed || check.start_period.0 <= age;
         self.failures =
             if outcome.is_err() && counts { self.failures.saturating_add(1) } else { 0 };
         self.problem = outcome.err().map(|why| format!("the check has failed: {why}"));
@@ -57,14 +70,23 @@ impl Monitor {
     /// Restarts the start period if the service is failing.
     pub(super) fn excuse(&mut self, now: Duration) {
         if self.problem().is_some() {
-            (self.started, self.has_passed, self.failures) = (now, false, 0);
+            (self.started, self.passed_after, self.failures) = (now, None, 0);
+            (self.second_chance, self.is_overdue) = (None, false);
         }
     }
 
     /// Why the service counts as failed, if it does.
     pub(super) fn failure(&self) -> Option<String> {
         let is_over = self.check.as_ref().is_some_and(|check| self.failures >= check.failures);
-        self.fault.clone().or_else(|| self.problem.clone().filter(|_| is_over))
+        self.fault.clone().or_else(|| self.problem.clone().filter(|_| is_over || self.is_overdue))
+    }
+
+    /// How long a restart may take, if the service was healthy and only its check has failed.
+    ///
+    /// The last start shows what is normal. After a crash, recovery may take much longer.
+    pub(super) fn second_chance(&self) -> Option<Duration> {
+        let usual = self.passed_after.map(|usual| 2 * usual + RESTART_MARGIN);
+        usual.or(self.second_chance).filter(|_| self.fault.is_none())
     }
 
     /// Whether it has run well for long enough that earlier failures are forgotten.
@@ -76,7 +98,7 @@ impl Monitor {
         match &self.check {
             _ if self.fault.is_some() || self.failures > 0 => Health::Failing,
             None => Health::Unchecked,
-            Some(_) if self.has_passed => Health::Healthy,
+            Some(_) if self.passed_after.is_some() => Health::Healthy,
             Some(_) => Health::Pending,
         }
     }
@@ -87,3 +109,4 @@ impl Monitor {
 }
 
 const STABLE: Duration = Duration::from_secs(60);
+const RESTART_MARGIN: Duration = Duration::from_secs(3);

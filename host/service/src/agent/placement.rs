@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use super::{BY_REQUEST, FAILBACK, MAINTENANCE};
 use crate::summary::departure;
 use crate::{Definition, View};
 
@@ -110,11 +111,11 @@ impl Placement {
         let is_ready = |target: &str| self.behind().any(|machine| machine == target);
         let has_waited = self.preferred_since.zip(self.failback).is_some_and(|(a, b)| a + b <= now);
         if self.ordered_target().is_some_and(is_ready) {
-            Some("moved by request")
+            Some(BY_REQUEST)
         } else if self.is_in_maintenance() && self.behind().next().is_some() {
-            Some("maintenance")
+            Some(MAINTENANCE)
         } else if has_waited && !self.is_pinned && self.prefer.as_deref().is_some_and(is_ready) {
-            Some("failback")
+            Some(FAILBACK)
         } else {
             None
         }

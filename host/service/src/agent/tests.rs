@@ -205,6 +205,30 @@ fn checks_count_in_a_row_and_not_in_the_start_period() {
 }
 
 #[test]
+fn a_restart_for_a_failed_check_gets_time_in_proportion_to_the_last_start() {
+    // The seconds of failed checks until the next stop.
+    let fail = |bench: &mut Bench| {
+        (0..).find(|_| {
+            bench.handle(Event::Checked(Err("500".to_owned())));
+            let has_stopped = bench.settle().starts_with(&STOP);
+            bench.pass(if has_stopped { 0 } else { 1000 });
+            has_stopped
+        })
+    };
+    for (first_start, has_crashed, allowed) in [(0, false, 3), (20, false, 43), (0, true, 62)] {
+        let mut bench = Bench::running(json!({"check": {"probe": "false"}}));
+        bench.pass(first_start * 1000);
+        bench.handle(Event::Checked(Ok(())));
+        match has_crashed {
+            true => assert!(bench.crash().starts_with(&STOP)),
+            false => assert_eq!(fail(&mut bench), Some(2)),
+        }
+        assert_eq!(fail(&mut bench), Some(allowed));
+        assert_eq!(bench.agent.report().state, State::Failed);
+    }
+}
+
+#[test]
 fn a_move_waits_for_its_target_and_happens_once() {
     let mut bench = Bench::running(json!({}));
     bench.handle(ordered(&["b", "c"], "a"));

@@ -24,7 +24,66 @@ pub fn kill_all(units: &[String]) -> io::Result<()> {
             while kill_members(group, &mut killed)? {}
         }
     }
-    Ok(())
+    kill_escaped(units).map(drop)
+}
+
+/// A process that a unit has started, but that has left the unit's control group.
+#[cfg_attr(not(feature = "service"), expect(dead_code, reason = "only services describe it"))]
+pub struct Escaped<'a> {
+    pub unit: &'a str,
+    pub process: i32,
+    /// Its control group now.
+    pub group: String,
+}
+
+/// The timer slack that marks the processes of a unit: a little above the usual 50 µs.
+///
+/// Unlike the environment or open files, it survives `su -` and daemonization.
+pub fn timer_slack(unit: &str) -> u32 {
+    50_001 + crc32fast::hash(unit.as_bytes()) % 9_973
+}
+
+/// Finds the processes of these units that PAM or `systemd-run --scope` has moved elsewhere.
+pub fn escaped(units: &[String]) -> io::Result<Vec<Escaped<'_>>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir("/proc")? {
+        let entry = entry?;
+        let Ok(process) = entry.file_name().to_string_lossy().parse() else { continue };
+        // It may have ended, or be protected even from root.
+        let read = |name| fs::read_to_string(entry.path().join(name)).ok();
+        let slack = read("timerslack_ns").and_then(|text| text.trim().parse().ok());
+        let Some(unit) = units.iter().find(|unit| Some(timer_slack(unit)) == slack) else {
+            continue;
+        };
+        let is_zombie = read("stat")
+            .is_none_or(|it| it.rsplit(") ").next().is_some_and(|it| it.starts_with('Z')));
+        let group = read("cgroup").and_then(|text| foreign_group(&text, unit));
+        found.extend(group.filter(|_| !is_zombie).map(|group| Escaped { unit, process, group }));
+    }
+    Ok(found)
+}
+
+/// Sends SIGKILL to the processes that have left these units. Returns whether there were any.
+pub fn kill_escaped(units: &[String]) -> io::Result<bool> {
+    let mut killed = BTreeSet::new();
+    loop {
+        let found = escaped(units)?;
+        let new: Vec<_> = found.iter().filter(|it| killed.insert(it.process)).collect();
+        if new.is_empty() {
+            return Ok(!killed.is_empty());
+        }
+        new.iter().try_for_each(|it| kill_process(it.process))?;
+    }
+}
+
+/// The scope of a process, given the text of its `/proc/PID/cgroup`, unless that is part of the unit.
+///
+/// A process in another service is not ours: that one has the same slack by chance.
+fn foreign_group(groups: &str, unit: &str) -> Option<String> {
+    let group = |prefix| groups.lines().find_map(|line| Some(line.split_once(prefix)?.1));
+    let group = group(":name=systemd:").or_else(|| group("0::"))?;
+    let is_foreign = group.ends_with(".scope") && group.split('/').all(|part| part != unit);
+    is_foreign.then(|| group.rsplit('/').next().unwrap_or(group).to_owned())
 }
 
 /// The manager's directory in each of its hierarchies, given the text of `/proc/self/cgroup`.
@@ -63,15 +122,19 @@ fn kill_members(group: &Path, killed: &mut BTreeSet<i32>) -> io::Result<bool> {
     // Those of other namespaces are listed as zero.
     for process in members.lines().filter_map(|it| it.parse::<i32>().ok()).filter(|it| *it > 0) {
         killed.insert(process);
-        match kill(Pid::from_raw(process), Signal::SIGKILL) {
-            Ok(()) | Err(Errno::ESRCH) => {}
-            Err(error) => return Err(error.into()),
-        }
+        kill_process(process)?;
     }
     for child in children(group)? {
         kill_members(&child, killed)?;
     }
     Ok(killed.len() > before)
+}
+
+fn kill_process(process: i32) -> io::Result<()> {
+    match kill(Pid::from_raw(process), Signal::SIGKILL) {
+        Ok(()) | Err(Errno::ESRCH) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 fn children(group: &Path) -> io::Result<Vec<PathBuf>> {

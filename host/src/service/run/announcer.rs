@@ -96,6 +96,11 @@ impl Announcer {
         }
     }
 
+    /// Logs the flaws of the definition.
+    pub fn warn(&self, flaws: &[String]) {
+        flaws.iter().for_each(|flaw| say(&self.service, format_args!("warning: {flaw}")));
+    }
+
     /// Returns the hook's thread, which ends after the last change.
     pub fn finish(self) -> JoinHandle<()> {
         self.thread

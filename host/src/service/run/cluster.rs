@@ -2,12 +2,12 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle::Server;
-use coracle_service::{Event, PREFIX, Report, View, changes};
+use coracle_service::{Details, Event, PREFIX, Report, View, changes};
 use coracle_store::lock::MAX_HOLD;
 use coracle_store::{Client, StoreError, Watch};
 
@@ -26,7 +26,7 @@ pub struct Cluster {
 
 /// The thread that writes reports.
 pub struct Publisher {
-    reports: Sender<Report>,
+    reports: Sender<(Option<Report>, Details)>,
     thread: JoinHandle<()>,
 }
 
@@ -74,14 +74,27 @@ impl Cluster {
     }
 
     pub fn publisher(&self) -> io::Result<Publisher> {
-        let (reports, pending) = channel();
+        let (reports, pending) = channel::<(Option<Report>, Details)>();
         let (mut client, Self { service, machine, .. }) = (self.client()?, self.clone());
         let thread = spawn("report", move || {
-            while let Ok(first) = pending.recv() {
-                let report = pending.try_iter().last().unwrap_or(first);
-                // The agent sends it again while the view lacks it.
-                if let Err(why) = client.change(&changes::report(&service, &machine, &report)) {
-                    log::info!("{service}: this machine's report was not written: {why}");
+            let mut write = |change| {
+                let written = client.change(&change);
+                written.inspect_err(|why| log::info!("{service}: a report is lost: {why}")).is_ok()
+            };
+            let mut unwritten = None;
+            loop {
+                let first = match pending.recv_timeout(DETAILS_AGAIN) {
+                    Err(RecvTimeoutError::Disconnected) => return,
+                    first => first.ok(),
+                };
+                let mut latest = None;
+                for (report, details) in first.into_iter().chain(pending.try_iter()) {
+                    (latest, unwritten) = (report.or(latest), Some(details));
+                }
+                // The agent sends a report again while the view lacks it.
+                if latest.is_none_or(|report| write(changes::report(&service, &machine, &report))) {
+                    unwritten
+                        .take_if(|details| write(changes::details(&service, &machine, details)));
                 }
             }
         })?;
@@ -108,9 +121,9 @@ impl Cluster {
 }
 
 impl Publisher {
-    /// Writes a report, unless a newer one follows first.
-    pub fn send(&self, report: Report) {
-        if self.reports.send(report).is_err() {
+    /// Writes a report and the details, unless newer ones follow first.
+    pub fn send(&self, report: Option<Report>, details: &Details) {
+        if self.reports.send((report, details.clone())).is_err() {
             log::error!("the thread that writes reports has ended");
         }
     }
@@ -125,3 +138,4 @@ const LIMIT: Duration = Duration::from_secs(2);
 /// The lock's queue is not watched, but read this often.
 const INTERVAL: Duration = Duration::from_secs(1);
 const SILENCE: Duration = Duration::from_secs(3);
+const DETAILS_AGAIN: Duration = Duration::from_secs(10);

@@ -64,6 +64,12 @@ impl Resources {
         inbox: Inbox,
     ) -> io::Result<Self> {
         let task = definition.command().map(|words| task(&site, &definition, words)).transpose()?;
+        let mut movable: Vec<_> = definition.addresses().map(|it| it.ip()).collect();
+        for other in site.others()? {
+            // Its own agent reports a definition that is unreadable.
+            let Ok(Some(spec)) = other.load() else { continue };
+            movable.extend(spec.definition.addresses().map(|it| it.ip()));
+        }
         Ok(Self {
             site,
             definition,
@@ -75,7 +81,7 @@ impl Resources {
             address_guard: None,
             task,
             command: None,
-            addresses: Addresses::default(),
+            addresses: Addresses::new(movable),
             inspection: None,
         })
     }

@@ -15,7 +15,7 @@ pub struct Observed {
     pub members: Vec<coracle::Member>,
     /// The statuses of all nodes that answered, which need not be members.
     pub statuses: Vec<Status>,
-    /// The leader's view of the others, if it was reachable.
+    /// The leader's view of the others, if it was reachable. Without a cluster, that of any node.
     pub peers: Vec<PeerStatus>,
 }
 
@@ -145,7 +145,19 @@ impl Observed {
             Cause::Disk { .. } => "free space on that disk, or replace it",
             _ => "check that UDP passes between all members, and read their logs",
         };
-        Problem::new(Critical, "no_leader", format!("commands and reads fail: {cause}"), remedy)
+        let mut text = format!("commands and reads fail: {cause}");
+        let awaited = self.awaited().join(" and ");
+        if cause == Cause::NotFormed && !awaited.is_empty() {
+            text = format!("{text}; it waits for {awaited}");
+        }
+        Problem::new(Critical, "no_leader", text, remedy)
+    }
+
+    /// The peers of a blank node that answer neither it nor this machine.
+    fn awaited(&self) -> Vec<String> {
+        let answers = |id| self.statuses.iter().any(|status| status.member.id == id);
+        let silent = self.peers.iter().filter(|it| !it.has_answered && !answers(it.member.id));
+        silent.map(|peer| format!("node {}", peer.member.id)).collect()
     }
 
     fn problems_of(
@@ -159,9 +171,18 @@ impl Observed {
             let problem = if member.up {
                 let text = " answers the cluster, but not this machine, so its state is unknown";
                 warn("member_unreachable", text, "check the route and the firewall, and its key")
-            } else if self.statuses.iter().any(|it| it.member.id.0 == member.id) {
-                let text = " has restarted without its data";
-                warn("member_lost_data", text, "wait until a leader has taken it in again")
+            } else if let Some(new) = self.statuses.iter().find(|it| it.member.id.0 == member.id) {
+                let is_foreign = |it: &Status| new.role != RoleName::Blank && new.epoch != it.epoch;
+                let lacks_disk = listed.member.incarnation.is_stored()
+                    && new.health.is_some_and(|health| !health.is_durable);
+                let remedy = if lacks_disk {
+                    "start it with its data directory"
+                } else if self.leader().is_some_and(is_foreign) {
+                    "it runs another cluster: stop it, and start it with an empty directory and --join"
+                } else {
+                    "wait until a leader has taken it in again"
+                };
+                warn("member_lost_data", " has restarted without its data", remedy)
             } else {
                 let remedy = "start it with the cluster's key, or run `coracle member replace`";
                 warn("member_down", " does not answer", remedy)
@@ -220,7 +241,9 @@ fn of_warning(warning: &Warning, leads: bool) -> Problem {
         }
         "old_member" => (Warn, "upgrade the member named"),
         "stale_credentials" => (Warn, "repair the file that its log names"),
-        "other_cluster" | "rolled_back" => (Critical, "stop the stray node first"),
+        "other_cluster" | "rolled_back" => {
+            (Critical, "find out which side has the right data, and stop the other")
+        }
         "diverged" => (Critical, "find out which member is wrong, and replace it"),
         "bad_snapshot" => (Critical, "read its log"),
         _ => (Warn, "read its log"),
@@ -250,7 +273,7 @@ fn differences(members: &[Member]) -> impl Iterator<Item = Problem> {
         let text = format!("the members {what} {}", each.collect::<Vec<_>>().join(", "));
         (values.len() > 1).then(|| Problem::new(Warn, kind, text, remedy))
     };
-    let levels = "run different versions: level";
+    let levels = "run versions that support different levels:";
     let versions = differ("mixed_versions", levels, |it| it.level, "finish the upgrade");
     let versions = versions.filter(|_| members.iter().any(|it| matches!(it.level, Some(1 | 2))));
     let keys =

@@ -13,11 +13,13 @@ impl fmt::Display for Health {
             write!(f, "\nversion: {}", self.versions)?;
         }
         self.locks.iter().flatten().try_for_each(|lock| write!(f, "\n{lock}"))?;
+        self.notes.iter().try_for_each(|note| write!(f, "\n{}", printable(note)))?;
         if let Some(Usage { keys, max_keys, bytes, max_bytes, .. }) = self.store {
             write!(f, "\nstore: {keys} of {max_keys} keys, {bytes} of {max_bytes} bytes")?;
         }
         for problem in &self.problems {
-            write!(f, "\n{}: {}\n  to do: {}", problem.severity, problem.text, problem.remedy)?;
+            let text = printable(&problem.text);
+            write!(f, "\n{}: {text}\n  to do: {}", problem.severity, problem.remedy)?;
         }
         Ok(())
     }

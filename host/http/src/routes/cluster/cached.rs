@@ -7,12 +7,13 @@ use coracle_store::{Client, StoreError};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
+use crate::backend::Backend;
 use crate::clients::Clients;
 
 /// Runs one query at a time and caches the result briefly, so frequent probes cost the node
 /// nothing. It has its own session, and never queues behind other requests.
 pub struct CachedQuery<T> {
-    ask: fn(&mut Client) -> Result<T, StoreError>,
+    ask: Query<T>,
     latest: Arc<Mutex<Latest<T>>>,
 }
 
@@ -22,12 +23,14 @@ struct Latest<T> {
     client: Option<Client>,
 }
 
+type Query<T> = fn(&mut Client, &dyn Backend) -> Result<T, StoreError>;
+
 /// A result, or an error message.
 type Cached<T> = Result<Arc<T>, String>;
 
 impl<T: Send + Sync + 'static> CachedQuery<T> {
     /// Creates a cache for this query.
-    pub fn new(ask: fn(&mut Client) -> Result<T, StoreError>) -> Self {
+    pub fn new(ask: Query<T>) -> Self {
         Self { ask, latest: Arc::new(Mutex::new(Latest { seen: None, client: None })) }
     }
 
@@ -48,7 +51,7 @@ impl<T: Send + Sync + 'static> CachedQuery<T> {
         let task = spawn_blocking(move || {
             let client = latest.client.take().map_or_else(|| open(&clients), Ok);
             let seen = client.and_then(|mut client| {
-                let seen = ask(&mut client).map_err(|error| match error {
+                let seen = ask(&mut client, clients.backend()).map_err(|error| match error {
                     StoreError::Failure(failure) => failure.why(),
                     other => other.to_string(),
                 })?;

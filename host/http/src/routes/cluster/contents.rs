@@ -12,6 +12,7 @@ pub struct Contents {
     /// `None` if the node that answered is of an earlier version.
     usage: Option<Usage>,
     locks: Vec<Line>,
+    pub has_services: bool,
 }
 
 impl Contents {
@@ -20,7 +21,8 @@ impl Contents {
             Err(StoreError::OldMember) => None,
             usage => Some(usage?),
         };
-        Ok(Self { usage, locks: lines(client, None)? })
+        let has_services = client.has_prefix(coracle_service::PREFIX)?;
+        Ok(Self { usage, locks: lines(client, None)?, has_services })
     }
 
     pub fn write(&self, page: &mut Page) {

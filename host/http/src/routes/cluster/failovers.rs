@@ -54,8 +54,8 @@ impl Failovers {
 
     /// Records failovers for as long as the runtime runs.
     pub async fn record(self: Arc<Self>, clients: Arc<Clients>) {
-        let status = CachedQuery::new(|client| Ok(client.session().status_of_any()?));
-        let locks = CachedQuery::new(|client| lines(client, None));
+        let status = CachedQuery::new(|client, _| Ok(client.session().status_of_any()?));
+        let locks = CachedQuery::new(|client, _| lines(client, None));
         let mut read_at = None;
         loop {
             sleep(INTERVAL).await;

@@ -1,0 +1,53 @@
+//! What an agent publishes beside its report.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::agent::is_planned;
+use crate::{Definition, Report};
+
+/// One machine's facts for operators. No decision about placement depends on them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Details {
+    /// The digest of its definition, which shows whether these details belong to its report.
+    pub digest: String,
+    /// The service's units and addresses, which no other service may have.
+    pub resources: Vec<String>,
+    /// Flaws that do not keep the service from running.
+    pub warnings: Vec<String>,
+    /// The token and date of its latest turns that followed a failure.
+    failovers: Vec<(u64, u64)>,
+}
+
+impl Details {
+    /// The details of a service that has not run yet.
+    #[must_use]
+    pub fn new(definition: &Definition) -> Self {
+        let addresses = definition.addresses().map(|address| address.ip().to_string());
+        let resources = definition.units().map(str::to_owned).chain(addresses).collect();
+        Self { digest: definition.digest(), resources, ..Self::default() }
+    }
+
+    /// Records the turn of this report, if it followed a failure.
+    pub fn note(&mut self, report: &Report) {
+        // The cause may be corrected during the turn.
+        let Some(cause) = &report.cause else { return };
+        self.failovers.retain(|(token, _)| *token != report.token);
+        if !is_planned(cause) {
+            self.failovers.truncate(MAX_FAILOVERS - 1);
+            self.failovers.insert(0, (report.token, report.since));
+        }
+    }
+
+    /// The number of failovers to this machine in the ten minutes before `date`.
+    pub(crate) fn recent_failovers(&self, date: Duration) -> usize {
+        // Another machine's clock may be ahead.
+        self.failovers.iter().filter(|(_, at)| at.abs_diff(date.as_secs()) < RECENT_SECONDS).count()
+    }
+}
+
+const MAX_FAILOVERS: usize = 8;
+const RECENT_SECONDS: u64 = 600;

@@ -1,0 +1,207 @@
+//! The health of a cluster together with its services.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use coracle::NodeId;
+use coracle_store::Client;
+use coracle_store::health::Severity::{Critical, Warning};
+use coracle_store::health::{self, Member, Problem};
+use serde::Serialize;
+
+use crate::{Health, ServiceStatus, State, lock_name};
+
+/// A cluster and its services. `Display` prints it as `coracle health` does, and serde as `--json`.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Overview {
+    /// The cluster. Its verdict and problems include the services'.
+    #[serde(flatten)]
+    pub cluster: health::Health,
+    /// The services, by name. `None` if they could not be read.
+    pub services: Option<Vec<ServiceStatus>>,
+}
+
+impl Overview {
+    /// Examines a cluster as [`health::check`] does, and its services. `names` has the machine of each
+    /// member, where that is known, and `date` is the time since 1970.
+    pub fn check(
+        client: &mut Client,
+        limit: Duration,
+        names: &BTreeMap<NodeId, String>,
+        date: Duration,
+    ) -> Self {
+        let mut cluster = health::check(client, limit);
+        let services = cluster.locks.is_some().then(|| ServiceStatus::read_all(client, date));
+        if let Some(Err(error)) = &services {
+            let (text, remedy) = (format!("the services cannot be read: {error}"), "check again");
+            cluster.add_problem(Problem::new(Warning, "read_failed", text, remedy));
+        }
+        Self::new(cluster, services.and_then(Result::ok), names)
+    }
+
+    /// Judges services that were read already.
+    #[must_use]
+    pub fn new(
+        mut cluster: health::Health,
+        mut services: Option<Vec<ServiceStatus>>,
+        names: &BTreeMap<NodeId, String>,
+    ) -> Self {
+        for member in &mut cluster.members {
+            member.name = names.get(&NodeId(member.id)).cloned();
+        }
+        for service in services.iter_mut().flatten() {
+            let holder = service.summary.machine.as_deref();
+            if let Some(why) = holder.and_then(|holder| why_indispensable(&cluster, holder)) {
+                let why = format!("it could not take over, because {why}");
+                let machines = service.summary.machines.iter_mut();
+                for standby in machines.filter(|it| it.state == State::Standby) {
+                    (standby.state, standby.problem) = (State::Unready, Some(why.clone()));
+                }
+            }
+            problems(service).into_iter().for_each(|problem| cluster.add_problem(problem));
+        }
+        Self { cluster, services }
+    }
+
+    /// Why the cluster would stop if this machine went down now, if it would.
+    #[must_use]
+    pub fn why_indispensable(&self, machine: &str) -> Option<String> {
+        why_indispensable(&self.cluster, machine)
+    }
+}
+
+impl fmt::Display for Overview {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut cluster = self.cluster.clone();
+        for service in self.services.iter().flatten() {
+            let lock = lock_name(&service.summary.service);
+            cluster.locks.iter_mut().for_each(|locks| locks.retain(|it| it.name != lock));
+            let others = service.summary.machines.iter();
+            let others = others.filter(|it| Some(&it.name) != service.summary.machine.as_ref());
+            let others: String = others.map(|it| format!("; {}: {}", it.name, it.state)).collect();
+            cluster.notes.push(format!("service {}{others}", service.headline()));
+        }
+        cluster.fmt(f)
+    }
+}
+
+fn why_indispensable(cluster: &health::Health, machine: &str) -> Option<String> {
+    let own = cluster.members.iter().find(|it| it.name.as_deref() == Some(machine));
+    if own.is_some_and(|own| !own.up || own.part == "learner") && cluster.leader.is_some() {
+        return None;
+    }
+    let has_only_copy = cluster.problems.iter().any(|problem| {
+        problem.kind == "one_copy" && own.is_none_or(|own| problem.node == Some(own.id))
+    });
+    if cluster.survives > 0 && !has_only_copy {
+        return None;
+    }
+    let label = |it: &Member| it.name.clone().unwrap_or_else(|| format!("node {}", it.id));
+    let down: Vec<_> = cluster.members.iter().filter(|it| !it.up).map(label).collect();
+    Some(match down.as_slice() {
+        [] if cluster.leader.is_none() => "the cluster has no leader".to_owned(),
+        [] if has_only_copy => "only one server has the latest data".to_owned(),
+        [] => format!("too few voters would be left without {machine}"),
+        [one] => format!("the vote of {one} is missing"),
+        several => format!("the votes of {} are missing", several.join(" and ")),
+    })
+}
+
+fn problems(service: &ServiceStatus) -> Vec<Problem> {
+    let summary = &service.summary;
+    let problem = |severity, kind, text: &str, remedy| {
+        Problem::new(severity, kind, format!("the service {} {text}", summary.service), remedy)
+    };
+    let mut problems = Vec::new();
+    let machine = summary.machine.as_deref().unwrap_or_default();
+    match summary.state.as_str() {
+        _ if service.is_in_maintenance() => {}
+        "stopped" => problems.push(problem(Critical, "service_stopped", "runs nowhere", LOOK)),
+        "stuck" => {
+            let text = format!("does not stop on {machine}, so it cannot move");
+            problems.push(problem(Critical, "service_stuck", &text, LOOK));
+        }
+        state => {
+            let unwell = match summary.health {
+                _ if state != "running" => Some(format!("is {state} on {machine}")),
+                Health::Pending => Some(format!("has not passed its check on {machine} yet")),
+                Health::Failing => Some(format!("is failing on {machine}")),
+                Health::Healthy | Health::Unchecked => None,
+            };
+            problems.extend(unwell.map(|text| problem(Warning, "service_unwell", &text, LOOK)));
+            if service.standbys().next().is_none() {
+                problems.push(problem(Warning, "no_standby", "has no ready standby", LOOK));
+            }
+        }
+    }
+    if service.recent_failovers >= RESTLESS {
+        let text = format!("has failed over {} times in ten minutes", service.recent_failovers);
+        problems.push(problem(Warning, "service_restless", &text, LOOK));
+    }
+    for warning in &service.warnings {
+        let remedy = "correct it, and run `coracle service add` again on each machine";
+        problems.push(problem(Warning, "service_flaw", &format!("has a flaw: {warning}"), remedy));
+    }
+    problems
+}
+
+/// From this many recent failovers on, a service keeps moving.
+const RESTLESS: usize = 3;
+const LOOK: &str =
+    "see `coracle service list`, and `journalctl -u 'coracle-service@*'` on its machines";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Details, Report, View};
+
+    const DATE: Duration = Duration::from_secs(10_000);
+
+    /// The problems of a healthy service on a, with the standby b, after `fault`.
+    fn judged(fault: impl FnOnce(&mut View, &mut Details)) -> Vec<String> {
+        let running = Report { state: State::Running, token: 7, ..Report::default() };
+        let mut view = View {
+            line: vec!["a".into(), "b".into()],
+            token: Some(7),
+            reports: [("a".into(), running), ("b".into(), Report::default())].into(),
+            ..View::default()
+        };
+        let mut details = Details::default();
+        fault(&mut view, &mut details);
+        let status = ServiceStatus::new("shop", &view, &[("a".into(), details)].into(), DATE);
+        problems(&status).iter().map(|it| format!("{} {}", it.severity, it.kind)).collect()
+    }
+
+    #[test]
+    fn a_stopped_service_is_critical_outside_maintenance() {
+        assert_eq!(judged(|_, _| {}), [""; 0]);
+        assert_eq!(judged(|view, _| view.line.clear()), ["CRITICAL service_stopped"]);
+        assert_eq!(judged(|view, _| (view.line, view.is_paused) = (vec![], true)), [""; 0]);
+        let one_drained = |view: &mut View, _: &mut Details| {
+            (view.line, view.drained) = (vec![], ["a".into()].into());
+        };
+        assert_eq!(judged(one_drained), ["CRITICAL service_stopped"]);
+        assert_eq!(judged(|view, _| view.line.truncate(1)), ["WARNING no_standby"]);
+    }
+
+    #[test]
+    fn only_recent_moves_after_failures_make_a_service_restless() {
+        for (cause, age, is_restless) in [
+            ("b: the check has failed: status 1", 599, true),
+            ("b: stopped answering", 0, true),
+            ("b: stopped answering", 600, false),
+            ("b: moved by request", 0, false),
+            ("b: shut down", 0, false),
+        ] {
+            let problems = judged(|_, details| {
+                for token in [1, 1, 2, 3] {
+                    let (cause, since) = (Some(cause.to_owned()), DATE.as_secs() - age);
+                    details.note(&Report { token, since, cause, ..Report::default() });
+                }
+            });
+            assert_eq!(problems == ["WARNING service_restless"], is_restless, "{cause}");
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! A service as operators see it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use coracle_store::{Client, StoreError};
+use serde::Serialize;
+
+use crate::view::details_of;
+use crate::{Details, Health, PREFIX, Standing, State, Summary, View};
+
+/// The state of a service, with its warnings. `Display` prints it as `coracle service list` does, and
+/// serde as `--json`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct ServiceStatus {
+    /// Where it runs, and the state of each machine.
+    #[serde(flatten)]
+    pub summary: Summary,
+    /// How often it has moved or restarted under a new lock because of a failure, in the last ten
+    /// minutes.
+    pub recent_failovers: usize,
+    /// Flaws that do not keep it from running.
+    pub warnings: Vec<String>,
+    /// Its units and addresses on any machine. Agents of version 0.1.0 do not report them.
+    pub resources: BTreeSet<String>,
+    #[serde(skip)]
+    date: Duration,
+}
+
+impl ServiceStatus {
+    /// Reads all services, without raising the cluster's level. `date` is the time since 1970.
+    ///
+    /// A standby's state is its own opinion here. [`Overview`](crate::Overview) also considers the
+    /// cluster's members.
+    ///
+    /// # Errors
+    /// If the cluster does not answer.
+    pub fn read_all(client: &mut Client, date: Duration) -> Result<Vec<Self>, StoreError> {
+        if !client.has_prefix(PREFIX)? {
+            return Ok(Vec::new());
+        }
+        let lines = client.lines(None)?;
+        let items = client.list(PREFIX, |_| {})?.items;
+        let views = View::all(&lines, &items);
+        let status = |(name, view): (&String, &View)| {
+            Self::new(name, view, &details_of(name, view, &items), date)
+        };
+        let mut all: Vec<_> = views.iter().map(status).collect();
+        for place in 0..all.len() {
+            let shared = all[place].shared_with(&all);
+            all[place].warnings.extend(shared);
+        }
+        Ok(all)
+    }
+
+    pub(crate) fn new(
+        service: &str,
+        view: &View,
+        details: &BTreeMap<String, Details>,
+        date: Duration,
+    ) -> Self {
+        let summary = Summary::new(service, view);
+        let mut warnings = Vec::new();
+        if summary.definitions_differ {
+            let digests =
+                summary.machines.iter().map(|it| format!("{} has {}", it.name, it.digest));
+            let digests = digests.collect::<Vec<_>>().join(", ");
+            warnings.push(format!("the definitions differ: {digests}"));
+        }
+        for (machine, details) in details {
+            warnings.extend(details.warnings.iter().map(|warning| format!("{machine}: {warning}")));
+        }
+        Self {
+            summary,
+            recent_failovers: details.values().map(|it| it.recent_failovers(date)).sum(),
+            warnings,
+            resources: details.values().flat_map(|it| it.resources.iter().cloned()).collect(),
+            date,
+        }
+    }
+
+    /// The machines that would take over now.
+    pub fn standbys(&self) -> impl Iterator<Item = &Standing> {
+        self.summary.machines.iter().filter(|it| it.state == State::Standby)
+    }
+
+    /// Whether it may be stopped on purpose: it is in maintenance, or all its machines are.
+    #[must_use]
+    pub fn is_in_maintenance(&self) -> bool {
+        self.summary.maintenance || self.summary.machines.iter().all(|it| it.maintenance)
+    }
+
+    /// Its first line, such as `shop: running on a for 5m, healthy`.
+    #[must_use]
+    pub fn headline(&self) -> String {
+        let summary = &self.summary;
+        let mut head = format!("{}: {}", summary.service, summary.state);
+        head.extend(summary.machine.as_ref().map(|machine| format!(" on {machine}")));
+        if summary.state == "running" {
+            let seconds = summary.since.map(|since| self.date.as_secs().saturating_sub(since));
+            head.extend(seconds.map(|seconds| format!(" for {}", age(seconds))));
+        }
+        head.extend((summary.health != Health::Unchecked).then(|| format!(", {}", summary.health)));
+        head.extend(summary.maintenance.then_some(", in maintenance"));
+        head
+    }
+
+    /// A warning for each resource that another service has too.
+    fn shared_with(&self, all: &[Self]) -> Vec<String> {
+        let others = all.iter().filter(|other| other.summary.service != self.summary.service);
+        let warnings = others.flat_map(|other| {
+            let name = &other.summary.service;
+            let shared = self.resources.intersection(&other.resources);
+            shared.map(move |it| format!("{it} also belongs to {name}, and may be active twice"))
+        });
+        warnings.collect()
+    }
+}
+
+impl fmt::Display for ServiceStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let summary = &self.summary;
+        f.write_str(&self.headline())?;
+        let is_notable = |it: &&Standing| {
+            Some(&it.name) != summary.machine.as_ref() || it.problem.is_some() || it.maintenance
+        };
+        let mut machines = summary.machines.iter().filter(is_notable);
+        machines.try_for_each(|machine| write!(f, "\n  {machine}"))?;
+        summary.last_move.iter().try_for_each(|why| write!(f, "\n  last move: {why}"))?;
+        self.warnings.iter().try_for_each(|warning| write!(f, "\n  warning: {warning}"))
+    }
+}
+
+impl fmt::Display for Standing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.name, self.state)?;
+        f.write_str(match (self.state == State::Maintenance, self.maintenance) {
+            (true, false) => " of the service",
+            (false, true) => ", in maintenance",
+            _ => "",
+        })?;
+        self.problem.iter().try_for_each(|problem| write!(f, ": {problem}"))
+    }
+}
+
+/// A duration in its largest unit.
+fn age(seconds: u64) -> String {
+    match seconds {
+        0..120 => format!("{seconds}s"),
+        120..7200 => format!("{}m", seconds / 60),
+        7200..172_800 => format!("{}h", seconds / 3600),
+        _ => format!("{}d", seconds / 86_400),
+    }
+}

@@ -1,0 +1,72 @@
+//! `coracle service remove`.
+
+use std::io::{self, Error};
+use std::process::ExitCode;
+
+use coracle_service::{View, changes};
+
+use super::site::{self, Site};
+use super::{commit, connect, install, list};
+use crate::print::{complain, give_done};
+use crate::servers::ServersArguments;
+use crate::systemd::Systemd;
+
+/// Stops the agent, and deletes what `add` has written.
+pub fn here(name: &str) -> io::Result<ExitCode> {
+    let site = Site::new(name)?;
+    let (path, old) = (site.path(), site.load_to_replace()?);
+    if !path.exists() {
+        return Err(Error::other(format!(
+            "{name} is not defined here: there is no {}. For a machine that is gone, pass --machine",
+            path.display()
+        )));
+    }
+    undefine(&site)?;
+    for unit in old.iter().flat_map(|old| old.definition.units()) {
+        complain(format_args!(
+            "warning: nothing keeps {unit} from starting here now; if another machine still runs \
+             it, use `systemctl disable {unit}`"
+        ));
+    }
+    Ok(give_done(&format_args!("{name}: removed from {}", site.machine)))
+}
+
+/// Deletes the report of a machine that cannot do so itself.
+pub fn gone(name: &str, machine: &str) -> io::Result<ExitCode> {
+    let mut client = connect(&ServersArguments::default())?;
+    let view = list::find(&mut client, name)?;
+    if !view.reports.contains_key(machine) {
+        return Err(Error::other(format!("{name} is not defined on {machine}")));
+    }
+    if view.is_in_line(machine) {
+        return Err(Error::other(format!(
+            "the agent on {machine} is running: use `coracle service remove {name}` there"
+        )));
+    }
+    let forgotten = commit(&mut client, &changes::forget(name, machine, view.reports.len() == 1));
+    let done = || give_done(&format_args!("{name}: {machine} is no longer listed"));
+    Ok(forgotten.err().unwrap_or_else(done))
+}
+
+/// Hands the service over, and removes its files and its report.
+pub fn undefine(site: &Site) -> io::Result<()> {
+    let systemd = Systemd::find(&site.config.path);
+    systemd.iter().try_for_each(|systemd| install::stop_agent(systemd, site))?;
+    site.require_no_agent()?;
+    systemd.iter().try_for_each(|systemd| install::uninstall(systemd, site))?;
+    site::delete(&site.path())?;
+    if let Err(why) = forget(site) {
+        complain(format_args!(
+            "warning: `coracle service list` will still show this machine: {why}"
+        ));
+    }
+    Ok(())
+}
+
+fn forget(site: &Site) -> io::Result<()> {
+    let mut client = connect(&ServersArguments::default())?;
+    let view = View::read(&mut client, &site.service).map_err(Error::other)?;
+    let is_last = view.reports.keys().all(|machine| *machine == site.machine);
+    let change = changes::forget(&site.service, &site.machine, is_last);
+    client.change(&change).map(drop).map_err(Error::other)
+}

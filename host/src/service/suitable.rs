@@ -1,0 +1,108 @@
+//! Finds out in `coracle service add`, not at the failover, that a service cannot work.
+
+use std::fs;
+use std::io::{self, Error};
+use std::net::SocketAddr;
+
+use coracle_service::{Definition, Details, ServiceStatus};
+
+use super::site::{self, Site, Spec};
+use super::units::Units;
+use super::{connect, flaws, interfaces};
+use crate::health::date;
+use crate::hold::guard::Account;
+use crate::print::complain;
+use crate::servers::ServersArguments;
+
+/// Checks a service that is to replace `old` on this machine.
+pub fn check(site: &Site, spec: &Spec, old: Option<&Definition>) -> io::Result<()> {
+    let definition = &spec.definition;
+    definition.validate().map_err(Error::other)?;
+    if let Some(prefer) = &definition.prefer {
+        site.config.machine(prefer).map_err(Error::other)?;
+    }
+    check_machine(site, definition)?;
+    check_addresses(site, definition, old)?;
+    if let Some(units) = Units::of(site, definition)? {
+        units.check_suitable(definition.watchdog.is_some())?;
+        let ordered: Vec<_> = old.iter().flat_map(|old| old.units()).collect();
+        units.misordered(&ordered)?.map_or(Ok(()), |why| Err(Error::other(why)))?;
+    }
+    if let Some(device) = &definition.watchdog {
+        fs::metadata(device).map_err(|error| site::about(device, &error))?;
+    }
+    let account = Account { user: definition.user.clone(), group: None };
+    account.check()?;
+    // A unit may mount it.
+    if let Some([program, ..]) = definition.command()
+        && !definition.units().any(|unit| unit.ends_with(".mount"))
+    {
+        let named = |error| Error::other(format!("{program}: {error}"));
+        if program.contains('/') && !program.starts_with('/') {
+            return Err(Error::other(format!("{program} must be an absolute path")));
+        }
+        account.check_program(program.as_ref()).map_err(named)?;
+    }
+    flaws::of_checks(spec)?.map_or(Ok(()), |why| Err(Error::other(why)))?;
+    check_cluster(site, definition)
+}
+
+/// Each of two services would activate a shared resource on its own machine.
+fn check_cluster(site: &Site, definition: &Definition) -> io::Result<()> {
+    let read = connect(&ServersArguments::default())
+        .and_then(|mut client| ServiceStatus::read_all(&mut client, date()).map_err(Error::other));
+    let all = read.unwrap_or_else(|why| {
+        complain(format_args!("warning: not compared with the cluster's other services: {why}"));
+        Vec::new()
+    });
+    let own = Details::new(definition).resources;
+    for other in all.iter().filter(|it| it.summary.service != site.service) {
+        if let Some(shared) = own.iter().find(|it| other.resources.contains(*it)) {
+            let name = &other.summary.service;
+            return Err(Error::other(format!(
+                "{shared} belongs to the service {name}: use that name to add this machine to it, \
+                 or remove {name} first"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Two agents would stop each other's resources.
+fn check_machine(site: &Site, definition: &Definition) -> io::Result<()> {
+    for other in site.others()? {
+        let Some(theirs) = other.load()?.map(|it| it.definition) else { continue };
+        let shared = definition.resources.iter().filter(|own| {
+            !matches!(own, coracle_service::Resource::Command(_))
+                && theirs.resources.iter().any(|it| it.collides(own))
+        });
+        let device = definition.watchdog.iter().filter(|it| theirs.watchdog.as_ref() == Some(it));
+        let mut shared =
+            shared.map(ToString::to_string).chain(device.map(|it| it.display().to_string()));
+        if let Some(shared) = shared.next() {
+            return Err(Error::other(format!("{shared} belongs to the service {}", other.service)));
+        }
+    }
+    Ok(())
+}
+
+fn check_addresses(site: &Site, new: &Definition, old: Option<&Definition>) -> io::Result<()> {
+    let interfaces = interfaces::all()?;
+    for address in new.addresses() {
+        let ip = address.ip();
+        let has_it = |text: &str| text.parse::<SocketAddr>().is_ok_and(|it| it.ip() == ip);
+        if let Some(machine) = site.config.machines().into_iter().find(|it| has_it(&it.address)) {
+            let name = machine.name;
+            return Err(Error::other(format!("{ip} is the address of {name}: choose a free one")));
+        }
+        let is_own = old.is_some_and(|old| old.addresses().any(|it| it.ip() == ip));
+        if let Some(holder) = interfaces.iter().find(|it| !is_own && it.prefix_of(ip).is_some()) {
+            let name = &holder.name;
+            return Err(Error::other(format!(
+                "{name} has {ip} already: remove it there, or choose a free address"
+            )));
+        }
+        interfaces::choose(&interfaces, address, new.interface.as_deref()).map_err(Error::other)?;
+    }
+    Ok(())
+}
