@@ -11,10 +11,10 @@ use coracle_store::{Backup, BackupError, Client, StoreError};
 use tempfile::NamedTempFile;
 
 use crate::client::progress;
-use crate::key;
 use crate::print::{complain, failed, give_done};
 use crate::servers::{ServersArguments, limit};
 use crate::timing::Span;
+use crate::{files, key};
 
 /// Arguments of `coracle backup`.
 #[derive(Args)]
@@ -146,7 +146,10 @@ fn keep_other_epoch(path: &Path, new: &Backup) -> io::Result<()> {
         }
         Ok(_) | Err(_) => return Ok(()),
     };
-    let kept = path.with_added_extension(suffix);
+    let kept = files::unused(|number| match number {
+        1 => path.with_added_extension(&suffix),
+        _ => path.with_added_extension(format!("{suffix}-{number}")),
+    })?;
     fs::rename(path, &kept)?;
     complain(format_args!(
         "warning: the previous backup may be of another cluster, or of this one before it was formed anew or \

@@ -113,7 +113,8 @@ pub enum Action {
     /// waits until it is a member; otherwise start it with `coracle node`.
     ///
     /// It is safe to repeat this command. A machine that was wiped takes its old place if it has
-    /// the same name and address.
+    /// the same name and address. With the invitation of a cluster that was restored or recovered, a
+    /// machine of the old one sets its data aside and joins.
     Join(JoinArguments),
     /// Print an invitation for `coracle join`
     ///
@@ -240,7 +241,7 @@ pub enum Action {
     /// Exit status: 0 if the node answered, 1 otherwise.
     #[command(name = "is-leader")]
     IsLeader(IsLeaderArguments),
-    /// Check a whole cluster: its members, locks and problems
+    /// Check a whole cluster: its members, services, locks and problems
     ///
     /// Shows how many more failures the cluster survives, and what to do about each problem. Any
     /// node will do, and a client key is enough.
@@ -254,7 +255,7 @@ pub enum Action {
     ///
     /// Exit status: 0 if the node answered, 1 otherwise.
     Status(StatusArguments),
-    /// Create a cluster key, or derive a restricted one
+    /// Create or rotate a cluster key, or derive a restricted one
     ///
     ///   coracle key new > cluster.key
     ///   coracle key client --key-file cluster.key > client.key
@@ -274,9 +275,12 @@ pub enum Action {
     Backup(BackupArguments),
     /// Create a new cluster from a backup
     ///
-    /// Writes the data directory of the first node, which then leads alone at any address. The
-    /// other nodes join it with empty directories. Versions continue far above those of the old
-    /// cluster, which must be stopped.
+    /// Stop the nodes of the other servers, and run this on one server, which may be new. It becomes
+    /// the only member, and prints an invitation like `coracle init`. Then run `coracle join` on the
+    /// other machines, which sets their old data aside. Versions continue far above the old ones.
+    ///
+    /// With --data-dir and no option for a machine, it only writes that directory, for a node that
+    /// is started with flags.
     ///
     /// Exit status: 0 done; 1 nothing was restored; 3 the directory is incomplete; 4 done, but the
     /// answer could not be written.
@@ -290,11 +294,11 @@ pub enum Action {
     Inspect(InspectArguments),
     /// Start a new cluster from one survivor after a majority is permanently lost
     ///
-    /// The survivor is a stopped node's data directory, or a running node that stores nothing.
-    /// Choose the one whose last entry has the highest term, then the highest index. The command
-    /// shows what may be lost and asks for confirmation. The survivor then forms its own cluster,
-    /// which other nodes join with empty directories. Never restart another old node with its old
-    /// data.
+    /// The survivor is this machine, a stopped node's data directory, or a running node that stores
+    /// nothing. Choose the one whose last entry has the highest term, then the highest index. The
+    /// command shows what may be lost and asks for confirmation. The survivor then forms its own
+    /// cluster, which the other machines enter with `coracle join`. Never restart another old node
+    /// with its old data.
     ///
     /// Exit status: 0 done; 1 nothing changed; 2 not confirmed; 3 outcome unknown (check with
     /// `coracle inspect` or `coracle status`); 4 done, but the answer could not be written.
@@ -359,7 +363,12 @@ impl Cli {
             os::process::exit(1)
         });
         let mut cli = Self::try_parse_from(parted(&words)).unwrap_or_else(|error| {
-            let error = explain_subcommand(error);
+            let error = match subcommand(&words) {
+                Some((place, verb)) if verb == "node" && place + 1 == words.len() => {
+                    explain_bare_node(&error)
+                }
+                _ => explain_subcommand(error),
+            };
             let status = match subcommand(&words) {
                 Some((_, verb)) if verb == "client" && error.use_stderr() => 1,
                 Some((_, verb)) if verb == "health" && error.use_stderr() => 3,
@@ -385,6 +394,16 @@ fn exit(error: &clap::Error, status: i32) -> ! {
         let _printed = os::print_usage(error);
     }
     os::process::exit(status)
+}
+
+/// Points to `init`, which makes the options that clap asks for unnecessary.
+fn explain_bare_node(error: &clap::Error) -> clap::Error {
+    let usage = error.render().to_string();
+    let usage = usage.trim_start_matches("error: ");
+    let why = format!(
+        "this machine is not set up: run `coracle init` or `coracle join`. Otherwise {usage}"
+    );
+    clap::Error::raw(error.kind(), why)
 }
 
 /// Replaces the error for a subcommand that belongs to `client`, or that this build lacks.

@@ -3,7 +3,7 @@
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{PermissionsExt, fchown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use tempfile::NamedTempFile;
 
@@ -86,6 +86,15 @@ pub fn make_directory(path: &Path, mode: u32) -> io::Result<()> {
         made => made.and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode))),
     };
     made.map_err(named(path))
+}
+
+/// The first of a numbered series of paths that does not exist.
+///
+/// # Errors
+/// If a thousand do.
+pub fn unused(path: impl Fn(u32) -> PathBuf) -> io::Result<PathBuf> {
+    let full = || io::Error::other(format!("delete some files like {}", path(1).display()));
+    (1..=1000).map(&path).find(|path| path.symlink_metadata().is_err()).ok_or_else(full)
 }
 
 /// Prefixes an error with its file.

@@ -14,15 +14,17 @@ use coracle_server::address::place;
 use coracle_server::{content, members};
 use serde::Serialize;
 
-use crate::commands;
+use crate::cli::refuse;
 use crate::print::{failed, give};
+use crate::{commands, config_file};
 
 /// Arguments of `coracle inspect`.
 #[derive(Args)]
 pub struct InspectArguments {
-    /// Data directory of a stopped node, or a backup (- for standard input)
+    /// Data directory of a stopped node, or a backup (- for standard input) [default: this
+    /// machine's directory]
     #[arg(value_name = "DIR|FILE")]
-    directory: PathBuf,
+    directory: Option<PathBuf>,
     /// Also print each entry of the log
     #[arg(long)]
     entries: bool,
@@ -37,7 +39,16 @@ pub fn run(arguments: &InspectArguments) -> ExitCode {
 }
 
 fn inspect(arguments: &InspectArguments) -> Result<ExitCode, String> {
-    let InspectArguments { directory: path, entries, json } = arguments;
+    let InspectArguments { directory, entries, json } = arguments;
+    let path = match directory {
+        Some(path) => path,
+        None => match config_file::current().map_err(|why| why.to_string())? {
+            Some(file) => &file.data_dir,
+            None => {
+                refuse("inspect", "this machine is not set up: name a directory or a backup".into())
+            }
+        },
+    };
     if backup::is_file(path) {
         let report = backup::BackupSummary::new(path)?;
         if *entries {
@@ -325,12 +336,12 @@ impl fmt::Display for Log {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { base, base_term, last, last_term, count, bytes, records, .. } = self;
         if *count == 0 {
-            writeln!(f, "log           empty, behind index {base} of term {base_term}")?;
+            writeln!(f, "log           empty, after index {base} of term {base_term}")?;
         } else {
             let first = base + 1;
             let count = some(*count, "entry", "entries");
             write!(f, "log           index {first} to {last} (term {last_term}), ")?;
-            writeln!(f, "{count}, {bytes} bytes, behind index {base} of term {base_term}")?;
+            writeln!(f, "{count}, {bytes} bytes, after index {base} of term {base_term}")?;
         }
         let records = some(*records, "record", "records");
         match (self.first_segment, self.last_segment) {
@@ -344,7 +355,7 @@ impl fmt::Display for Log {
             0 => write!(f, "torn          nothing"),
             torn => write!(
                 f,
-                "torn          {torn} bytes behind the last record, never confirmed; the next start \
+                "torn          {torn} bytes after the last record, never confirmed; the next start \
                  cuts them off"
             ),
         }

@@ -1,5 +1,7 @@
 //! `coracle key`, and the keys that this process uses.
 
+mod rotation;
+
 use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, Write as _};
@@ -41,6 +43,18 @@ enum Kind {
         #[arg(long, value_name = "FILE")]
         replacing: Option<PathBuf>,
     },
+    /// Accept another key beside the current one: step 1 of a rotation
+    ///
+    /// Run it with --new on one machine, and paste the key that it prints on all others.
+    Add {
+        /// Create the key and print it [default: read it from standard input]
+        #[arg(long)]
+        new: bool,
+    },
+    /// Seal with the key of this name, once all members accept it: step 2 of a rotation
+    Switch(rotation::Step),
+    /// Stop accepting the key of this name, once no member seals with it: step 3 of a rotation
+    Retire(rotation::Step),
     /// Derive an operator key from --key-file
     Operator,
     /// Derive a client key from --key-file
@@ -192,6 +206,9 @@ pub fn run(arguments: &KeyArguments) -> io::Result<()> {
     let key = match &arguments.kind {
         Kind::New { replacing: None } => Some(new()?),
         Kind::New { replacing: Some(file) } => Some(successor(&open(file)?.keys(), new)?),
+        Kind::Add { new } => return rotation::add(*new),
+        Kind::Switch(step) => return rotation::switch(step),
+        Kind::Retire(step) => return rotation::retire(step),
         Kind::Operator => first()?.operator(),
         Kind::Client => first()?.client(),
         Kind::Name => {
@@ -220,7 +237,7 @@ pub fn run(arguments: &KeyArguments) -> io::Result<()> {
 /// Formats a key as a line of a key file.
 pub fn line(key: &Key) -> String {
     let (kind, secret) = parts(key);
-    format!("{kind} {}", hex(secret.as_ref().map_or(&[], |secret| secret)))
+    secret.map_or_else(|| kind.to_owned(), |secret| format!("{kind} {}", hex(&secret)))
 }
 
 /// Draws a member key.

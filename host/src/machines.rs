@@ -8,7 +8,7 @@ use std::io;
 
 use coracle_server::MemberList;
 use coracle_server::address::place;
-use coracle_store::{Change, Client, StoreError};
+use coracle_store::{Change, Client, Store, StoreError};
 use serde::{Deserialize, Serialize};
 
 /// A machine that runs a node.
@@ -67,10 +67,41 @@ impl Registry {
             Ok(None) | Err(StoreError::OldMember) => return Ok(Self::default()),
             Err(error) => return Err(io::Error::other(error)),
         };
-        let registry: Self = serde_json::from_slice(&found.value).map_err(|error| {
+        Ok(Self { version: Some(found.version), ..Self::parse(&found.value)? })
+    }
+
+    /// The registry in a backup's store.
+    ///
+    /// # Errors
+    /// If the value is not understood.
+    pub fn of(store: &Store) -> io::Result<Self> {
+        store.get(KEY, 0).map_or_else(|| Ok(Self::default()), |found| Self::parse(&found.value))
+    }
+
+    fn parse(value: &[u8]) -> io::Result<Self> {
+        serde_json::from_slice(value).map_err(|error| {
             io::Error::other(format!("the cluster's list of names is not understood: {error}"))
-        })?;
-        Ok(Self { version: Some(found.version), ..registry })
+        })
+    }
+
+    /// Whether a machine is registered with its name and id.
+    pub fn knows(&self, machine: &Machine) -> bool {
+        self.machines.iter().any(|it| (it.id, &it.name) == (machine.id, &machine.name))
+    }
+
+    /// Registers a machine in place of those with its name or id.
+    ///
+    /// # Errors
+    /// If the cluster does not take the change.
+    pub fn enter(client: &mut Client, machine: &Machine) -> io::Result<()> {
+        loop {
+            let mut registry = Self::read(client)?;
+            registry.machines.retain(|it| it.id != machine.id && it.name != machine.name);
+            registry.machines.push(machine.clone());
+            if registry.write(client)? {
+                return Ok(());
+            }
+        }
     }
 
     /// Stores the registry. Returns `false` if it was changed since it was read.

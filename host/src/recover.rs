@@ -12,19 +12,22 @@ use coracle_server::{Failure, Recovery};
 use coracle_store::STANDARD_CAPACITY;
 use num_bigint::BigInt;
 
+use crate::cli::refuse;
+use crate::config_file;
 use crate::inspect;
 use crate::key;
 use crate::machine::machine;
 use crate::os::{self, IsTerminal};
 use crate::print::{complain, failed, give_done, print};
 use crate::servers::look_up_one;
+use crate::setup::renewal;
 use crate::timing::Span;
 
 /// Arguments of `coracle recover`.
 #[derive(Args)]
-#[command(group = ArgGroup::new("survivor").required(true).args(["directory", "server"]))]
+#[command(group = ArgGroup::new("survivor").args(["directory", "server"]))]
 pub struct RecoverArguments {
-    /// Data directory of a stopped node
+    /// Data directory of a stopped node [default: that of this machine, whose node is restarted]
     #[arg(value_name = "DIR")]
     directory: Option<PathBuf>,
     /// Running node that stores nothing
@@ -41,10 +44,14 @@ pub struct RecoverArguments {
 /// Asks for confirmation, then starts a new cluster from one survivor.
 pub fn run(arguments: &RecoverArguments) -> ExitCode {
     let recovered = match (&arguments.directory, &arguments.server) {
-        (Some(path), _) => recover_directory(path, arguments.yes),
+        (Some(path), _) => recover_directory(path, arguments.yes, START_IT),
         (None, Some(name)) => recover_live(name, arguments),
-        // clap requires one of the two.
-        (None, None) => Err(End::Nothing("neither a directory nor a node is named".to_owned())),
+        (None, None) if matches!(config_file::current(), Ok(None)) => refuse(
+            "recover",
+            "this machine is not set up: name a data directory, or pass --server".into(),
+        ),
+        (None, None) => renewal::recover(|path| recover_directory(path, arguments.yes, INVITE))
+            .unwrap_or_else(|why| Err(End::Said(why.to_string()))),
     };
     match recovered {
         Ok(answer) => give_done(&answer),
@@ -80,7 +87,7 @@ enum End {
     Unknown(String),
 }
 
-fn recover_directory(path: &Path, is_wanted: bool) -> Result<String, End> {
+fn recover_directory(path: &Path, is_wanted: bool, advice: &str) -> Result<String, End> {
     // The stored capacity replaces this one.
     let recovery = Recovery::read(path, machine(&BigInt::ZERO, STANDARD_CAPACITY));
     // Read second, so that a change between the two reads aborts the recovery. Its errors are more
@@ -100,10 +107,7 @@ fn recover_directory(path: &Path, is_wanted: bool) -> Result<String, End> {
         Failure::Unknown(why) => End::Unknown(why),
     })?;
     let (_, report) = inspect::look(path, false).map_err(End::Unknown)?;
-    Ok(format!(
-        "{report}\n\nrecovered: node {} is now a cluster of its own. {START_IT}",
-        identity.id
-    ))
+    Ok(format!("{report}\n\nrecovered: node {} is now a cluster of its own. {advice}", identity.id))
 }
 
 /// Explains what may be lost, and what the operator must do.
@@ -198,8 +202,10 @@ const OTHERS_LIVE: &str =
     "Stop all other nodes of the old cluster first, also those that this node cannot reach:
   they could go on as a second cluster beside this one.";
 const START_IT: &str = "Start it as before.
-Other nodes join with empty directories: by `coracle node --join`, or as blank nodes by
-`coracle member add`";
+Other machines enter it with `coracle join`. Nodes that are started with flags need empty directories,
+and `--join` or `coracle member add`";
+const INVITE: &str = "Run `coracle invite` here,
+and `coracle join` on the other machines, which sets their old data aside";
 const RESTART_OTHERS: &str = "Restart the other nodes with the same arguments:
 they join, and get their votes when they have the log";
 

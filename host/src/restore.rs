@@ -1,15 +1,24 @@
 //! `coracle restore`: creates the first node of a new cluster from a backup.
 
 use std::fmt::Write;
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
+use coracle_machines::store::Capacity;
 use coracle_server::{Failure, Restore};
+use coracle_store::{Backup, Store};
 
+use crate::config_file::{self, ConfigFile};
 use crate::inspect::backup;
+use crate::machines::Registry;
 use crate::print::{complain, failed, give_done};
+use crate::setup::MachineArguments;
+use crate::setup::renewal::Restoration;
 use crate::sizes::{LogArguments, STORE_BYTES, STORE_KEYS};
+use crate::systemd::quote;
+use crate::timing::Profile;
 
 /// Arguments of `coracle restore`.
 #[derive(Args)]
@@ -17,15 +26,25 @@ pub struct RestoreArguments {
     /// Backup to read, or - for standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Data directory to create; it must be empty or missing
-    #[arg(long, value_name = "DIR")]
-    data_dir: PathBuf,
-    /// Id of the node that will use the directory
-    #[arg(long, value_name = "ID", default_value_t = 1)]
-    id: u32,
+    #[command(flatten)]
+    machine: MachineArguments,
+    /// Set existing data aside, and ignore old nodes that send to a new machine
+    #[arg(long)]
+    force: bool,
+    /// Timing preset of a machine that is not set up yet [default: lan]
+    #[arg(long, value_enum)]
+    profile: Option<Profile>,
+    /// Do not print the invitation, as when the output is logged
+    #[arg(long)]
+    no_invitation: bool,
+    /// Id of the node that will use the directory [default: 1]
+    #[arg(long, value_name = "ID", requires = "data_dir", help_heading = BY_HAND)]
+    #[arg(conflicts_with_all = MACHINE_OPTIONS)]
+    id: Option<u32>,
     /// As root, give the files to this user, by name or as UID:GID [default: the owner of the
     /// directory, or of its parent]
-    #[arg(long, value_name = "USER", value_parser = parse_owner)]
+    #[arg(long, value_name = "USER", value_parser = parse_owner, help_heading = BY_HAND)]
+    #[arg(requires = "data_dir", conflicts_with_all = MACHINE_OPTIONS)]
     owner: Option<(u32, u32)>,
     #[command(flatten, next_help_heading = "If the node will have a smaller log than usual")]
     log: LogArguments,
@@ -33,50 +52,120 @@ pub struct RestoreArguments {
 
 /// Verifies the backup and writes the data directory.
 pub fn run(arguments: &RestoreArguments) -> ExitCode {
-    let RestoreArguments { file, data_dir, id, owner, log } = arguments;
-    let (backup, store) = match backup::load(file) {
+    let (backup, store) = match backup::load(&arguments.file) {
         Ok(loaded) => loaded,
         Err(why) => return failed(format_args!("error: {why}; nothing was changed")),
     };
-    let mut restore = Restore::new(data_dir, *id).log(log.log_bytes, log.log_entries);
-    if let Some((user, group)) = *owner {
+    let RestoreArguments { machine, force, profile, no_invitation, .. } = arguments;
+    let sets_up = machine.describe_a_machine() || *force || profile.is_some() || *no_invitation;
+    let restored = match machine.data_dir.as_deref().filter(|_| !sets_up) {
+        Some(directory) => by_hand(arguments, directory, &backup, store).map(|it| give_done(&it)),
+        None => on_this_machine(arguments, &backup, store).map(|()| ExitCode::SUCCESS),
+    };
+    restored.unwrap_or_else(|error| match error.downcast::<Failure>() {
+        Ok(Failure::Refused(why)) => failed(format_args!("error: {why}; nothing was restored")),
+        Ok(failure) => {
+            let status = failure.status();
+            complain(failure);
+            ExitCode::from(status)
+        }
+        Err(why) => failed(format_args!("error: {why}")),
+    })
+}
+
+/// Makes this machine the first one of the new cluster. Standard output has only the invitation.
+fn on_this_machine(arguments: &RestoreArguments, backup: &Backup, store: Store) -> io::Result<()> {
+    let profile = arguments.profile.map(|profile| ("profile".to_owned(), profile.to_string()));
+    let limits = enlarged(&store).into_iter().flat_map(|Capacity { keys, bytes }| {
+        [("store-keys", keys), ("store-bytes", bytes)].map(|(key, it)| (key.into(), it.to_string()))
+    });
+    let restoration = Restoration {
+        machine: &arguments.machine,
+        registry: Registry::of(&store)?,
+        options: profile.into_iter().chain(limits).collect(),
+        force: arguments.force,
+        shows_invitation: !arguments.no_invitation,
+    };
+    restoration.run(|directory, id| write(arguments, directory, id, backup, store).map(complain))
+}
+
+/// Only writes a directory, and says how to go on.
+fn by_hand(
+    arguments: &RestoreArguments,
+    directory: &Path,
+    backup: &Backup,
+    store: Store,
+) -> io::Result<String> {
+    // A broken file must not prevent a restore elsewhere.
+    let file = config_file::current().inspect_err(|why| complain(format_args!("warning: {why}")));
+    let file = file.unwrap_or_default();
+    let place = |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path));
+    let wanted = place(directory)?;
+    let is_own = |file: &&ConfigFile| place(&file.data_dir).is_ok_and(|it| it == wanted);
+    let own = file.filter(is_own).and_then(ConfigFile::own).map(|own| own.id);
+    let id = arguments.id.or(own).unwrap_or(1);
+    let mut text = write(arguments, directory, id, backup, store)?;
+    if own == Some(id) {
+        text.push_str(
+            "
+Stop all nodes of the old cluster. Then start this machine's node. Run `coracle invite` \
+             here, and `coracle join` on the other machines.",
+        );
+        return Ok(text);
+    }
+    let key = file.and_then(|file| file.key_file.as_deref());
+    let key = key.map(|path| format!(" --key-file {}", quote(path))).unwrap_or_default();
+    write!(
+        text,
+        "
+Stop all nodes of the old cluster. Then start this node, at any address:
+  \
+         coracle node --no-console --id {id} --listen HOST:PORT --data-dir {}{key}
+\
+         Start the other nodes with empty directories and --join HOST:PORT. If the old cluster had a \
+         key, give every node --key-file.",
+        directory.display()
+    )
+    .map_err(io::Error::other)?;
+    Ok(text)
+}
+
+/// Fills an empty directory, and describes the result. A [`Failure`] says what has become of it.
+fn write(
+    arguments: &RestoreArguments,
+    directory: &Path,
+    id: u32,
+    backup: &Backup,
+    store: Store,
+) -> io::Result<String> {
+    let log = &arguments.log;
+    let mut restore = Restore::new(directory, id).log(log.log_bytes, log.log_entries);
+    if let Some((user, group)) = arguments.owner {
         let own = rustix::process::geteuid();
         if !own.is_root() && own.as_raw() != user {
-            return failed("error: --owner needs root; nothing was changed");
+            return Err(io::Error::other("--owner needs root; nothing was changed"));
         }
         restore = restore.owner(user, group);
     }
     // Keys that start with a zero byte belong to locks, and no list shows them.
     let (hidden, _) = store.page(&[0], None, usize::MAX);
-    let (keys, capacity) = (store.len() - hidden.len(), store.capacity());
-    let first = match restore.run(store, backup.last()) {
-        Ok(first) => first.index,
-        Err(Failure::Refused(why)) => {
-            return failed(format_args!("error: {why}; nothing was restored"));
-        }
-        Err(failure) => {
-            let status = failure.status();
-            complain(failure);
-            return ExitCode::from(status);
-        }
-    };
-    let directory = data_dir.display();
-    let mut text = format!(
-        "restored {keys} {} into {directory}; versions continue after {first}\n\
-         Stop all nodes of the old cluster. Then start this node, at any address:\n  \
-         coracle node --no-console --id {id} --listen HOST:PORT --data-dir {directory}\n\
-         Start the other nodes with empty directories and --join HOST:PORT.",
-        if keys == 1 { "key" } else { "keys" }
-    );
-    if capacity.keys > STORE_KEYS || capacity.bytes > STORE_BYTES {
-        // Writing to a string cannot fail.
-        let _written = write!(
-            text,
-            "\nThe old cluster had --store-keys {} --store-bytes {}: give them to every node.",
-            capacity.keys, capacity.bytes
-        );
-    }
-    give_done(&text)
+    let (keys, limits) = (store.len() - hidden.len(), enlarged(&store));
+    let first = restore.run(store, backup.last()).map_err(io::Error::other)?.index;
+    let (noun, directory) = (if keys == 1 { "key" } else { "keys" }, directory.display());
+    let mut text =
+        format!("restored {keys} {noun} into {directory}; versions continue after {first}");
+    text.extend(limits.map(|Capacity { keys, bytes }| {
+        format!(
+            "
+The old cluster had --store-keys {keys} --store-bytes {bytes}: give them to every node."
+        )
+    }));
+    Ok(text)
+}
+
+/// The store's capacity, if that exceeds the default.
+fn enlarged(store: &Store) -> Option<Capacity> {
+    Some(store.capacity()).filter(|it| it.keys > STORE_KEYS || it.bytes > STORE_BYTES)
 }
 
 fn parse_owner(text: &str) -> Result<(u32, u32), String> {
@@ -90,3 +179,7 @@ fn parse_owner(text: &str) -> Result<(u32, u32), String> {
     }
     Err("there is no such user: write a user's name, or numbers such as 1000:1000".to_owned())
 }
+
+const BY_HAND: &str = "For a node that is started with flags";
+const MACHINE_OPTIONS: [&str; 7] =
+    ["name", "address", "no_start", "timeout", "force", "profile", "no_invitation"];

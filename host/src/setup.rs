@@ -1,4 +1,5 @@
 //! `coracle init`, `coracle join` and `coracle invite`: set machines up as members of a cluster.
+//! `coracle restore` and `coracle recover` do so too, after a disaster.
 //!
 //! The configuration file is written last. Before that, an interrupted command starts over; after
 //! it, a repeated one only makes sure that the node runs.
@@ -7,6 +8,7 @@ mod address;
 pub mod init;
 pub mod invitation;
 pub mod join;
+pub mod renewal;
 mod site;
 mod unit;
 
@@ -23,9 +25,9 @@ use crate::timing::Span;
 
 pub use address::misleads;
 
-/// The options that `init` and `join` share.
-#[derive(Args)]
-struct MachineArguments {
+/// The options that `init`, `join` and `restore` share.
+#[derive(Args, Default)]
+pub struct MachineArguments {
     /// Name of this machine [default: its host name]
     #[arg(long, value_parser = parse_name)]
     name: Option<String>,
@@ -36,7 +38,7 @@ struct MachineArguments {
     /// Directory for the node's data [default: /var/lib/coracle/node; ~/.local/state/coracle/node
     /// if not root]
     #[arg(long, value_name = "DIR")]
-    data_dir: Option<PathBuf>,
+    pub data_dir: Option<PathBuf>,
     /// Write the files, but do not enable or start the systemd unit
     #[arg(long)]
     no_start: bool,
@@ -46,6 +48,11 @@ struct MachineArguments {
 }
 
 impl MachineArguments {
+    /// Whether an option other than the data directory is given.
+    pub const fn describe_a_machine(&self) -> bool {
+        self.name.is_some() || self.address.is_some() || self.no_start || self.timeout.is_some()
+    }
+
     fn name(&self) -> io::Result<String> {
         if let Some(name) = &self.name {
             return Ok(name.clone());

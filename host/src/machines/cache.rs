@@ -112,7 +112,8 @@ impl Follower {
     }
 }
 
-const NAME: &str = ".machines";
+/// The name of the file.
+pub const NAME: &str = ".machines";
 /// A witness is not told of changes, so it must ask.
 const POLL_BEATS: u32 = 100;
 const RETRY_BEATS: u32 = 20;

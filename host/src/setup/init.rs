@@ -4,6 +4,7 @@
 //! form a second one.
 
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -65,8 +66,7 @@ pub fn run(arguments: &InitArguments) -> io::Result<()> {
 
 fn check_again(arguments: &InitArguments, file: &ConfigFile) -> io::Result<()> {
     let own = arguments.machine.check_same(file)?;
-    let profile = file.options.iter().find(|option| option.key == "profile");
-    let profile = profile.and_then(|option| option.value()).unwrap_or("lan");
+    let profile = file.option("profile").unwrap_or("lan");
     if arguments.profile.is_some_and(|wanted| wanted.to_string() != profile) {
         return Err(differs(file, &format!("the profile {profile}")));
     }
@@ -94,8 +94,14 @@ fn create(arguments: &InitArguments, site: &Site) -> io::Result<ConfigFile> {
         site::check_empty(&data_dir)?;
     }
     let bound = arguments.machine.address.clone().unwrap_or_default().bind(address::only)?;
-    if !arguments.force {
-        check_silence(&bound.socket)?;
+    if !arguments.force
+        && let Some(from) = listen(&bound.socket)?
+    {
+        return Err(io::Error::other(format!(
+            "{from} sends to this address, so this machine seems to belong to a cluster; nothing was \
+             changed. To go back into it, run `coracle invite` there and `coracle join` here. To \
+             create a second cluster, pass --force"
+        )));
     }
     let own = Machine { name, id: 1, address: bound.text.clone(), witness: false };
     let profile = arguments.profile.map(|profile| ("profile".to_owned(), profile.to_string()));
@@ -104,9 +110,11 @@ fn create(arguments: &InitArguments, site: &Site) -> io::Result<ConfigFile> {
     let (account, key) = (site.account()?, key::new()?);
     files::replace(&pending, &draft.text, 0o644, None)?;
     site::hand_over(&data_dir, account)?;
-    form(&data_dir, bound, &own, &Keyring::new(&[key]), is_resumed)?;
+    let (keys, first) = (Keyring::new(&[key]), own.clone());
+    let prepare = move |client: &mut Client| prepare_store(client, first);
+    run_alone(&data_dir, bound, own.id, Some(&keys), !is_resumed, prepare)?;
     site::hand_over(&data_dir, account)?;
-    site.write_key(&key, account)?;
+    site::write_key(&site.key_file(), &key, account)?;
     files::rename(&pending, &site.path).map_err(files::named(&site.path))?;
     complain(format_args!(
         "Created a cluster with {} at {}, configured in {}.",
@@ -119,36 +127,35 @@ fn create(arguments: &InitArguments, site: &Site) -> io::Result<ConfigFile> {
 
 /// Listens for a cluster that still counts this address among its members. A machine that was
 /// reinstalled has no other trace of it.
-fn check_silence(socket: &UdpSocket) -> io::Result<()> {
+pub(super) fn listen(socket: &UdpSocket) -> io::Result<Option<SocketAddr>> {
     socket.set_read_timeout(Some(LISTENING))?;
     match socket.recv_from(&mut [0]) {
-        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Ok(()),
-        Err(error) => Err(error),
-        Ok((_, from)) => Err(io::Error::other(format!(
-            "{from} sends to this address, so this machine seems to belong to a cluster; nothing was \
-             changed. To go back into it, run `coracle invite` there and `coracle join` here. To \
-             create a second cluster, pass --force"
-        ))),
+        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+            Ok(None)
+        }
+        heard => heard.map(|(_, from)| Some(from)),
     }
 }
 
-/// Runs the first node until it has stored its cluster.
-fn form(
+/// Runs a cluster's only node until `prepare` has returned.
+pub(super) fn run_alone(
     data_dir: &Path,
     bound: Bound,
-    own: &Machine,
-    keys: &Keyring,
-    is_resumed: bool,
+    id: u32,
+    keys: Option<&Keyring>,
+    is_first_start: bool,
+    prepare: impl FnOnce(&mut Client) -> io::Result<()> + Send + 'static,
 ) -> io::Result<()> {
     let store = machine(&BigInt::ZERO, Capacity { keys: STORE_KEYS, bytes: STORE_BYTES });
-    let node = Server::new(store).id(own.id).listen(bound.address.to_string());
-    let node = node.data_dir(data_dir).keys(keys.clone());
-    let node = if is_resumed { node } else { node.first_start() };
+    let node = Server::new(store).id(id).listen(bound.address.to_string()).data_dir(data_dir);
+    let node = keys.into_iter().fold(node, |node, keys| node.keys(keys.clone()));
+    let node = if is_first_start { node.first_start() } else { node };
     let mut steps = os::open_member(node, bound.socket, None::<SharedFaults>)?;
-    let client = Client::new(os::session(&[server(bound.address)], Some(keys))?);
-    let (member, own) = (steps.handle(), own.clone());
+    let mut client = Client::new(os::session(&[server(bound.address)], keys)?);
+    client.session().limit(FORMING);
+    let member = steps.handle();
     let preparing = threads::spawn("client", move || {
-        let prepared = prepare_store(client, own);
+        let prepared = prepare(&mut client);
         member.leave("the cluster is formed");
         prepared
     })?;
@@ -157,13 +164,12 @@ fn form(
 }
 
 /// Opens the locks of a new cluster, and registers its first machine.
-fn prepare_store(mut client: Client, own: Machine) -> io::Result<()> {
-    client.session().limit(FORMING);
+fn prepare_store(client: &mut Client, own: Machine) -> io::Result<()> {
     client.open_locks().map_err(io::Error::other)?;
-    let mut registry = Registry::read(&mut client)?;
+    let mut registry = Registry::read(client)?;
     registry.machines = vec![own];
     // Nobody else has the key, so nobody else can have changed it.
-    registry.write(&mut client).map(drop)
+    registry.write(client).map(drop)
 }
 
 /// Longer than the heartbeats and election timeouts of the profiles `lan` and `wan`.

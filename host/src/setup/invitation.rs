@@ -173,10 +173,12 @@ impl Invitation {
 }
 
 /// Turns off the terminal's echo until it is dropped. That also discards what was not read.
-struct Hidden(Termios);
+pub struct Hidden(Termios);
 
 impl Hidden {
-    fn new() -> io::Result<Self> {
+    /// # Errors
+    /// If standard input is no terminal.
+    pub fn new() -> io::Result<Self> {
         let before = termios::tcgetattr(io::stdin())?;
         let mut hidden = before.clone();
         hidden.local_modes.remove(LocalModes::ECHO);

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use coracle::{Change, NodeId};
+use coracle::{Change, Key, NodeId};
 use coracle_server::address::{any_address, server};
 use coracle_server::{Keyring, Session};
 use coracle_store::Client;
@@ -15,7 +15,7 @@ use coracle_store::Client;
 use super::address::{self, Bound};
 use super::invitation::Invitation;
 use super::site::{self, Site};
-use super::{MachineArguments, differs, unit};
+use super::{MachineArguments, differs, renewal, unit};
 use crate::config_file::{ConfigFile, Machine};
 use crate::machines::{Registry, cache};
 use crate::os::{self, IsTerminal};
@@ -60,15 +60,25 @@ impl JoinArguments {
 /// They say what to do. The command can always be repeated.
 pub fn run(arguments: &JoinArguments) -> io::Result<()> {
     let site = Site::open()?;
-    let (file, restart) = match site.existing()? {
-        Some(file) => again(arguments, &site, &file).map(|restart| (file, restart))?,
-        None => (first(arguments, &site)?, false),
+    let (file, change) = match site.existing()? {
+        Some(file) => again(arguments, &site, &file).map(|change| (file, change))?,
+        None => (first(arguments, &site)?, Changed::Nothing),
     };
-    unit::start(&site, &file, &arguments.machine, restart)
+    unit::start(&site, &file, &arguments.machine, change != Changed::Nothing)?;
+    if change == Changed::Cluster { unit::restart_agents(&site) } else { Ok(()) }
 }
 
-/// Checks a repeated command. Returns whether the node has learnt of members that it needs.
-fn again(arguments: &JoinArguments, site: &Site, file: &ConfigFile) -> io::Result<bool> {
+/// What a repeated command has changed under a node that may be running.
+#[derive(PartialEq, Eq)]
+enum Changed {
+    Nothing,
+    Members,
+    /// The machine has moved to a cluster that was restored or recovered.
+    Cluster,
+}
+
+/// Checks a repeated command, and follows an invitation to the successor of this machine's cluster.
+fn again(arguments: &JoinArguments, site: &Site, file: &ConfigFile) -> io::Result<Changed> {
     let own = arguments.machine.check_same(file)?;
     if own.witness != arguments.witness {
         return Err(differs(
@@ -77,24 +87,100 @@ fn again(arguments: &JoinArguments, site: &Site, file: &ConfigFile) -> io::Resul
         ));
     }
     let source = arguments.invitation_file.as_deref();
-    let is_offered = source.is_some() || !os::stdin().is_terminal();
+    let mut is_offered = source.is_some() || !os::stdin().is_terminal();
+    if !is_offered && !renewal::has_leader(file)? {
+        complain(
+            "This machine is set up, but knows no leader. Paste an invitation, or press Ctrl-D.",
+        );
+        is_offered = true;
+    }
     let invitation = if is_offered { Invitation::read(source)? } else { None };
-    let mut restart = false;
+    let mut change = Changed::Nothing;
     if let Some(invitation) = invitation {
         let keys = file.key_file.as_deref().map(key::open_default).transpose()?;
-        if !keys.is_some_and(|keys| keys.keys().contains(&invitation.key())) {
+        let has_key = keys.is_some_and(|keys| keys.keys().contains(&invitation.key()));
+        if let Some(successor) = find_successor(arguments, file, own, &invitation, has_key)? {
+            let key = Some(invitation.key()).filter(|_| !has_key);
+            return move_to(successor, site, file, own, key).map(|()| Changed::Cluster);
+        }
+        if !has_key {
             return Err(differs(file, "another key than this invitation's"));
         }
         // The cache went with the data, and the servers in the file may all have been replaced.
         if cache::read(&file.data_dir).is_none() {
-            let (_, members) = survey(&mut connect(arguments, &invitation)?)?;
+            let (_, members) = survey(&mut connect(arguments, &invitation.servers, &invitation)?)?;
             let account = site.account()?;
             site::hand_over(&file.data_dir, account)?;
-            restart = cache::write(&file.data_dir, &members, account)?;
+            if cache::write(&file.data_dir, &members, account)? {
+                change = Changed::Members;
+            }
         }
     }
     complain(format_args!("This machine is already set up as {} at {}.", own.name, own.address));
-    Ok(restart)
+    Ok(change)
+}
+
+/// A client of the inviting cluster, and its members, if that was restored or recovered from this
+/// machine's: it has another epoch, and either the same key or this machine in its registry.
+fn find_successor(
+    arguments: &JoinArguments,
+    file: &ConfigFile,
+    own: &Machine,
+    invitation: &Invitation,
+    has_key: bool,
+) -> io::Result<Option<(Client, Vec<Machine>)>> {
+    let epoch = renewal::own_epoch(file)?;
+    let mut servers = invitation.servers.clone();
+    servers.retain(|server| any_address(&own.address).is_ok_and(|own| own != *server));
+    if servers.is_empty() || file.key_file.is_none() || has_key && epoch.is_none() {
+        return Ok(None);
+    }
+    let mut client = connect(arguments, &servers, invitation)?;
+    client.session().limit(arguments.machine.timeout.map_or(2 * PROBE, Duration::from));
+    let (registry, members) = match survey(&mut client) {
+        Ok(found) => found,
+        Err(why) => {
+            complain(format_args!("warning: {why}"));
+            return Ok(None);
+        }
+    };
+    if client.epoch() == epoch || !has_key && !registry.knows(own) {
+        return Ok(None);
+    }
+    if renewal::has_leader(file)? {
+        return Err(io::Error::other(
+            "the invitation is for a restored or recovered cluster, but this machine's old one still \
+             works; nothing was changed. To give the old one up, first stop all its nodes, as with \
+             `systemctl stop coracle`",
+        ));
+    }
+    Ok(Some((client, members)))
+}
+
+/// Gives up this machine's data, so that its node joins the successor under its old name and id.
+fn move_to(
+    (mut client, mut members): (Client, Vec<Machine>),
+    site: &Site,
+    file: &ConfigFile,
+    own: &Machine,
+    key: Option<Key>,
+) -> io::Result<()> {
+    if let Some(rival) = members.iter().find(|it| (it.id == own.id) != (it.name == own.name)) {
+        let (name, id) = (&rival.name, rival.id);
+        return Err(differs(file, &format!("a name or id that {name} (node {id}) has there")));
+    }
+    unit::stop(site)?;
+    site::set_aside(&file.data_dir)?;
+    Registry::enter(&mut client, own)?;
+    let account = site.account()?;
+    site::hand_over(&file.data_dir, account)?;
+    members.retain(|member| member.id != own.id);
+    cache::write(&file.data_dir, &members, account)?;
+    if let Some((key, path)) = key.zip(file.key_file.as_deref()) {
+        site::write_key(path, &key, account)?;
+    }
+    complain(format_args!("Joining the new cluster as {} at {}.", own.name, own.address));
+    Ok(())
 }
 
 fn first(arguments: &JoinArguments, site: &Site) -> io::Result<ConfigFile> {
@@ -104,7 +190,7 @@ fn first(arguments: &JoinArguments, site: &Site) -> io::Result<ConfigFile> {
     let invitation = Invitation::read(arguments.invitation_file.as_deref())?.ok_or_else(|| {
         io::Error::other("no invitation was given: `coracle invite` prints one on any member")
     })?;
-    let mut client = connect(arguments, &invitation)?;
+    let mut client = connect(arguments, &invitation.servers, &invitation)?;
     let (own, mut machines) = enrol(arguments, &name, &mut client)?;
     machines.push(own.clone());
     machines.sort_by_key(|machine| machine.id);
@@ -113,7 +199,7 @@ fn first(arguments: &JoinArguments, site: &Site) -> io::Result<ConfigFile> {
     let account = site.account()?;
     site::hand_over(&data_dir, account)?;
     cache::write(&data_dir, &machines, account)?;
-    site.write_key(&invitation.key(), account)?;
+    site::write_key(&site.key_file(), &invitation.key(), account)?;
     files::replace(&site.path, &draft.text, 0o644, None)?;
     let kind = if own.witness { "the witness " } else { "" };
     let path = site.path.display();
@@ -121,8 +207,12 @@ fn first(arguments: &JoinArguments, site: &Site) -> io::Result<ConfigFile> {
     Ok(draft.file)
 }
 
-fn connect(arguments: &JoinArguments, invitation: &Invitation) -> io::Result<Client> {
-    let servers: Vec<_> = invitation.servers.iter().copied().map(server).collect();
+fn connect(
+    arguments: &JoinArguments,
+    servers: &[SocketAddr],
+    invitation: &Invitation,
+) -> io::Result<Client> {
+    let servers: Vec<_> = servers.iter().copied().map(server).collect();
     let mut session = os::session(&servers, Some(&Keyring::new(&[invitation.key()])))?;
     session.limit(arguments.machine.timeout());
     // An explicit timeout also waits for servers that are yet to start.
@@ -145,9 +235,16 @@ fn survey(client: &mut Client) -> io::Result<(Registry, Vec<Machine>)> {
         ))
     };
     let registry = Registry::read(client).map_err(|error| fail(error.to_string()))?;
-    let listing = client.session().listing(PROBE).map_err(|failure| fail(failure.why()))?;
-    let members = registry.members(&listing.list);
-    Ok((registry, members))
+    // A restored node lists its address only after it has run for a moment.
+    for _ in 0..ADDRESS_ATTEMPTS {
+        let listing = client.session().listing(PROBE).map_err(|failure| fail(failure.why()))?;
+        let members = registry.members(&listing.list);
+        if members.iter().any(|member| !member.witness) {
+            return Ok((registry, members));
+        }
+        client.session().sleep(PROBE / 10);
+    }
+    Err(io::Error::other("the cluster lists no server's address yet: try again"))
 }
 
 /// Gets this machine an id and registers its name. Returns it and the other members.
@@ -264,6 +361,7 @@ fn check_gone(
 
 /// How long a node that runs may take to answer.
 const PROBE: Duration = Duration::from_secs(2);
+const ADDRESS_ATTEMPTS: usize = 150;
 /// Each failed attempt means that another machine has registered.
 const MAX_ATTEMPTS: usize = coracle_server::limits::MAX_NODES;
 

@@ -7,6 +7,7 @@ use std::os::unix::fs::lchown;
 use std::path::{Path, PathBuf};
 
 use coracle::Key;
+use coracle_disk::{Directory, DiskError};
 use rustix::process::geteuid;
 
 use super::{MachineArguments, unit};
@@ -14,6 +15,7 @@ use crate::config::Config;
 use crate::config_file::{self, ConfigFile, Machine, SYSTEM_DATA, SYSTEM_FILE, VERSION};
 use crate::files::{self, Owner, PUBLIC_DIRECTORY, named};
 use crate::key;
+use crate::machines::cache;
 use crate::print::complain;
 use crate::systemd::Systemd;
 use crate::toml_file::Source;
@@ -137,21 +139,9 @@ impl Site {
         find_account()
     }
 
-    /// Writes the key for root and the node's group. Another key, such as the one that the package
-    /// generates, is kept under a new name.
-    pub fn write_key(&self, key: &Key, account: Option<Owner>) -> io::Result<()> {
-        let (path, line) = (self.beside(KEY_FILE), key::line(key) + "\n");
-        if path.exists() && files::read(&path)? != line {
-            let free = (1..).map(|number| self.beside(&format!("{KEY_FILE}.old{number}")));
-            let free = free.take(MAX_OLD_KEYS).find(|path| !path.exists());
-            let free = free.ok_or_else(|| io::Error::other("delete some cluster.key.old files"))?;
-            files::rename(&path, &free).map_err(named(&path))?;
-        } else if path.exists() {
-            // It may have been copied here with any owner and mode.
-            fs::remove_file(&path).map_err(named(&path))?;
-        }
-        let owner = account.map(|account| Owner { user: 0, ..account });
-        files::replace(&path, &line, if owner.is_some() { 0o640 } else { 0o600 }, owner).map(drop)
+    /// The key file that a new configuration names.
+    pub fn key_file(&self) -> PathBuf {
+        self.beside(KEY_FILE)
     }
 
     fn beside(&self, name: &str) -> PathBuf {
@@ -159,10 +149,50 @@ impl Site {
     }
 }
 
+/// Writes the key for root and the node's group. Another key, such as the one that the package
+/// generates, is kept under a new name.
+pub fn write_key(path: &Path, key: &Key, account: Option<Owner>) -> io::Result<()> {
+    let line = key::line(key) + "\n";
+    if path.exists() && files::read(path)? != line {
+        let free = files::unused(|number| path.with_added_extension(format!("old{number}")))?;
+        files::rename(path, &free).map_err(named(path))?;
+    } else if path.exists() {
+        // It may have been copied here with any owner and mode.
+        fs::remove_file(path).map_err(named(path))?;
+    }
+    let owner = account.map(|account| Owner { user: 0, ..account });
+    files::replace(path, &line, if owner.is_some() { 0o640 } else { 0o600 }, owner).map(drop)
+}
+
+/// Moves the data of a stopped node into a hidden folder of its directory, which may be a mount point.
+pub fn set_aside(directory: &Path) -> io::Result<()> {
+    if !holds_data(directory)? {
+        return Ok(());
+    }
+    let _locked = Directory::take_existing(directory).map_err(|error| match error {
+        DiskError::InUse(_) => io::Error::other(format!("{error}: stop its node first")),
+        other => io::Error::other(other),
+    })?;
+    let aside = files::unused(|number| directory.join(format!(".old{number}")))?;
+    files::make_directory(&aside, 0o700)?;
+    let mut names = names_in(directory)?;
+    names.retain(|name| is_data(name) || name == cache::NAME);
+    for name in names {
+        let path = directory.join(&name);
+        files::rename(&path, &aside.join(name)).map_err(named(&path))?;
+    }
+    File::open(directory).and_then(|it| it.sync_all()).map_err(named(directory))?;
+    complain(format_args!("The old data is in {}. Delete it when all is well.", aside.display()));
+    Ok(())
+}
+
 /// Whether a directory holds anything that a node would not ignore.
 pub fn holds_data(directory: &Path) -> io::Result<bool> {
-    let is_data = |name: &String| !name.starts_with('.') && name != "lost+found" && name != "lock";
-    Ok(names_in(directory)?.iter().any(is_data))
+    Ok(names_in(directory)?.iter().any(|name| is_data(name)))
+}
+
+fn is_data(name: &str) -> bool {
+    !name.starts_with('.') && name != "lost+found" && name != "lock"
 }
 
 /// Refuses a data directory that is in use, or once was.
@@ -172,7 +202,7 @@ pub fn check_empty(directory: &Path) -> io::Result<()> {
     }
     Err(io::Error::other(format!(
         "{} is not empty, and may hold a cluster's data; nothing was changed. Move it away, or pass \
-         --data-dir DIR",
+         --data-dir DIR. To start from a backup, use `coracle restore`",
         directory.display()
     )))
 }
@@ -212,4 +242,3 @@ fn find_account() -> io::Result<Option<Owner>> {
 }
 
 const KEY_FILE: &str = "cluster.key";
-const MAX_OLD_KEYS: usize = 1000;

@@ -80,6 +80,27 @@ pub fn start(
     Ok(())
 }
 
+/// Stops the node if systemd runs it, and returns whether it did.
+pub fn stop(site: &Site) -> io::Result<bool> {
+    let Some(systemd) = &site.systemd else { return Ok(false) };
+    let state = systemd.control(&["show", "--value", "--property=ActiveState", UNIT])?;
+    if state == "inactive" || state == "failed" {
+        return Ok(false);
+    }
+    systemd.control(&["stop", UNIT]).map(|_| true)
+}
+
+/// Starts a node that was stopped in vain.
+pub fn resume(site: &Site) -> io::Result<()> {
+    site.systemd.iter().try_for_each(|systemd| systemd.control(&["start", UNIT]).map(drop))
+}
+
+/// Restarts the agents of services, whose sessions and servers are those of an earlier cluster.
+pub fn restart_agents(site: &Site) -> io::Result<()> {
+    let words = ["try-restart", "coracle-service@*.service"];
+    site.systemd.iter().try_for_each(|systemd| systemd.control(&words).map(drop))
+}
+
 fn is_packaged(site: &Site) -> bool {
     site.is_system() && Path::new("/usr/lib/systemd/system").join(UNIT).exists()
 }

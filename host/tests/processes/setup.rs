@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 use rustix::io::ioctl_fionread;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
-use crate::kit::CORACLE;
-use crate::kit::machine::Machine;
+use crate::kit::machine::{Machine, succeeded};
+use crate::kit::{CORACLE, Ended, eventually};
 
 #[test]
 fn a_new_cluster_grants_its_first_lock_at_once() {
@@ -65,4 +65,34 @@ fn config_check_refuses_what_the_node_would() {
         let ended = check(option);
         assert!(ended.code == Some(1) && ended.errors.contains(named), "{option}: {ended:?}");
     }
+}
+
+#[test]
+fn each_step_of_a_key_rotation_waits_for_all_members() {
+    let (first, invitation) = Machine::first("a");
+    let [second, witness] = [("b", &[][..]), ("w", &["--witness"])]
+        .map(|(name, options)| Machine::joined(name, &invitation, options));
+    first.await_members("1 a, 2 b, 3 w");
+    let machines = [first, second, witness];
+    let assert_refused = |ended: &Ended, why: &str| {
+        assert!(ended.code == Some(1) && ended.errors.contains(why), "{ended:?}");
+    };
+    let [a, b, w] = &machines;
+    let key = a.done(&["key", "add", "--new"]);
+    let names = a.done(&["key", "name"]);
+    let [old, new] = [0, 1].map(|line| &names.lines().nth(line).unwrap()["member ".len()..]);
+    assert_refused(&b.run(&["key", "add"], "member 0f"), "not a key");
+    assert_refused(&b.run(&["key", "switch", new], ""), "run `coracle key add` first");
+    succeeded(b.run(&["key", "add"], &key));
+    assert_refused(&a.run(&["key", "switch", new], ""), "w does not answer to key");
+    succeeded(w.run(&["key", "add"], &key));
+    assert_refused(&a.run(&["key", "retire", old], ""), "this machine seals with key");
+    a.done(&["key", "switch", new]);
+    assert_refused(&a.run(&["key", "retire", old], ""), "b is down, or seals with key");
+    for step in [["key", "switch", new], ["key", "retire", old]] {
+        machines.iter().for_each(|machine| drop(machine.done(&step)));
+        w.done(&["client", "set", "k", step[1]]);
+    }
+    assert!(machines.iter().all(|machine| machine.read("cluster.key") == key));
+    assert!(eventually(|| a.run(&["health"], "").code == Some(0)));
 }

@@ -150,7 +150,7 @@ fn a_survivor_that_is_not_named_as_it_must_be_is_told_how() {
     assert!(running.errors.ends_with(". A running node takes --server\n"), "{running:?}");
     let none = run(&["recover"]);
     assert_eq!(none.code, Some(2));
-    assert!(none.errors.contains("<DIR|--server <HOST:PORT>>"), "{none:?}");
+    assert!(none.errors.contains("name a data directory, or pass --server"), "{none:?}");
     assert_eq!(run(&["recover", "a", "--server", "127.0.0.1:1"]).code, Some(2));
 }
 

@@ -143,7 +143,7 @@ state         all copies are as they were written
 members       1, as entry 1 names them
          4  voter, 127.0.0.1:{port}, incarnation {incarnation}
 snapshot      none
-log           index 1 to {last} (term 1), {last} entries, {bytes} bytes, behind index 0 of term 0
+log           index 1 to {last} (term 1), {last} entries, {bytes} bytes, after index 0 of term 0
 segment       number 1, {records}
 torn          nothing
 ",
@@ -172,7 +172,7 @@ fn what_was_never_confirmed_is_shown_and_cut_off_by_the_next_start_only() {
     let shown = inspect(&folder, &[]);
     assert!(
         shown.ends_with(
-            "\ntorn          5 bytes behind the last record, never confirmed; the next start cuts \
+            "\ntorn          5 bytes after the last record, never confirmed; the next start cuts \
              them off\n"
         ),
         "{shown}"
