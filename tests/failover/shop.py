@@ -54,6 +54,11 @@ class Shop:
         machine.write("/etc/nginx/sites-available/default", site)
         done(machine, "systemctl", "stop", UNIT)
 
+    @contextlib.contextmanager
+    def dhcp(self) -> Iterator[None]:
+        """Runs a DHCP server, for machines that need one."""
+        yield
+
     def add(self, *options: str) -> None:
         for server in self.servers:
             done(server, "coracle", "service", "add", "shop", *options)
@@ -196,18 +201,19 @@ def watched(kind: type[AnyShop], program: pathlib.Path | None = None) -> Iterato
         it = kind(made)
         it.link("address", "add", "10.0.0.200/24", "dev", "switch")
         it.link("address", "add", "fd00::200/64", "dev", "switch", "nodad")
-        for machine in made:
-            configure_ipv6(machine)
-            it.prepare(machine)
-        threads = [threading.Thread(target=work) for work in (it.judge, it.client)]
-        for thread in threads:
-            thread.start()
-        try:
-            yield it
-        finally:
-            it.is_over.set()
+        with it.dhcp():
+            for machine in made:
+                configure_ipv6(machine)
+                it.prepare(machine)
+            threads = [threading.Thread(target=work) for work in (it.judge, it.client)]
             for thread in threads:
-                thread.join()
+                thread.start()
+            try:
+                yield it
+            finally:
+                it.is_over.set()
+                for thread in threads:
+                    thread.join()
 
 
 def configure_ipv6(machine: Booted) -> None:
