@@ -585,9 +585,9 @@ mod tests {
             let page = std::fs::read_to_string(&path).unwrap().replace("\\\n", "");
             let blocks = page.split("```").skip(1).step_by(2);
             for arguments in blocks.flat_map(str::lines).filter_map(arguments) {
-                // A variable of the shell or of systemd stands for a number.
+                // A placeholder, or a variable of the shell or of systemd, stands for a number.
                 let word =
-                    |word: &str| if word.starts_with(['$', '%']) { "7" } else { word }.into();
+                    |word: &str| if word.starts_with(['$', '%', '<']) { "7" } else { word }.into();
                 // What stands in quotes is one word.
                 let parts = arguments.split('\'').enumerate().map(|(place, part)| {
                     if place % 2 == 1 { part.replace(' ', "_") } else { part.to_owned() }

@@ -105,6 +105,9 @@ class Terminals:
         if expected.startswith(PROMPT):
             expected, is_question = expected.removeprefix(PROMPT), False
             command = f"echo {self.shown['invitation']} | {command}"
+        if expected.startswith(KEY_PROMPT):
+            expected, is_question = expected.removeprefix(KEY_PROMPT), False
+            command = f"echo {self.shown['key']} | {command}"
         # What only looks may have to look again.
         deadline = time.monotonic() + (30 if is_question else 0)
         while True:
@@ -185,6 +188,7 @@ def archive(packages: Sequence[str]) -> pathlib.Path:
 
 # The last invitation that was printed is typed at this line.
 PROMPT = "Invitation: <invitation>\n"
+KEY_PROMPT = "Key: <key>\n"
 # A block of code that names its machine or its file.
 BLOCK = re.compile(r"^```(\w+) (\S+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # A command, which goes on to the end of what it reads, and what it prints.

@@ -233,7 +233,7 @@ pub fn pages_in(folder: &str) -> Vec<String> {
 
 #[test]
 fn the_three_durable_nodes_of_the_page_for_operators_serve_as_shown() {
-    let page = page("operate/operating.md#start-three-nodes");
+    let page = page("operate/by-hand.md#start-three-nodes");
     let names = ["10.0.0.1:9000", "10.0.0.2:9000", "10.0.0.3:9000"];
     let folder = Folder::new("three-nodes");
     // The three machines are one here: each node has a port and a directory of its own.
@@ -265,10 +265,11 @@ fn every_command_of_the_page_of_members_prints_what_is_shown() {
     let ports: [u16; 7] = free_ports();
     let names = ["9001", "9002", "9003", "9004", "9005", "9006", "9007"];
     let folder = Folder::new("members-page");
-    let page = page("operate/members.md").replace("/var/lib/coracle", folder.path());
+    let page = page("operate/by-hand.md#change-the-members");
+    let page = page.replace("/var/lib/coracle", folder.path());
     let steps = steps(&with_ports(&page, &names, ports.into_iter()));
     let answered = steps.iter().filter(|step| step.is_command && !step.printed.is_empty());
-    assert_eq!(answered.count(), 10, "{steps:#?}");
+    assert_eq!(answered.count(), 9, "{steps:#?}");
     run(&steps);
 }
 
@@ -352,7 +353,7 @@ fn the_pages_quote_messages_as_they_are_printed() {
         .map(|folder| sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)))
         .concat();
     let messages = page("operate/messages.md");
-    let trouble = page("operate/operating.md#troubleshooting");
+    let trouble = page("operate/troubleshooting.md#symptoms");
     for (quoted, least) in [(quoted(&messages, 0..1), 60), (quoted(&trouble, 1..3), 15)] {
         for message in &quoted {
             for part in message.split("...").map(str::trim).filter(|part| part.len() > 2) {

@@ -1,5 +1,5 @@
 //! The commands of the other pages. `examples` runs the pages that are sessions, and
-//! `tests/sim/tests/simulator/page.rs` that of scenarios.
+//! `tests/sim/tests/simulator/page.rs` that of scenarios, and `tests/failover/page` those that need systemd.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,15 +12,17 @@ use crate::kit::{
 };
 
 /// The pages with commands, all of which some test runs.
-const PAGES: [&str; 17] = [
+const PAGES: [&str; 19] = [
     "../README.md",
     "../tests/sim/README.md",
     "design/storage.md",
     "figures.md",
+    "operate/by-hand.md",
     "operate/members.md",
     "operate/operating.md",
     "operate/recovery.md",
     "operate/security.md",
+    "operate/troubleshooting.md",
     "use/cluster.md",
     "use/exercises.md",
     "use/failover.md",
@@ -55,6 +57,7 @@ const LONG: &[(&str, &str)] = &[
     ("cargo sim --seeds 12000", "sim"),
     ("cargo test --test product a_mebibyte -- --nocapture", "test"),
     ("cargo test -p coracle-host --test udp everything_at_once -- --ignored --nocapture", "chaos"),
+    ("cargo test-udp", "processes"),
     ("tests/bench/figures --write", BY_HAND),
     ("tests/bench/http --grpc --seconds 5 --rounds 7 --write", BY_HAND),
     ("tests/bench/http --grpc --weeks 6", BY_HAND),
@@ -64,14 +67,19 @@ const LONG: &[(&str, &str)] = &[
     ("tests/failover/profiles --write", BY_HAND),
     ("tests/firmware/figures --raise", "footprint"),
     ("tests/firmware/figures --write", "footprint"),
+    ("tests/run admin", "admin"),
     ("tests/run configured", "configured"),
     ("tests/run daemons", "daemons"),
     ("tests/run exhaustive", "exhaustive"),
+    ("tests/run failover", "failover"),
     ("tests/run footprint", "footprint"),
     ("tests/run full", "sim"),
     ("tests/run fuzz", "fuzz"),
     ("tests/run mixed", "mixed"),
+    ("tests/run packages", "packages"),
+    ("tests/run patroni", "patroni"),
     ("tests/run release", "planted"),
+    ("tests/run services", "services"),
     ("tests/run soak", "soak"),
     ("tests/udp/durable-figures --write", BY_HAND),
     ("tests/udp/figures --write", BY_HAND),
@@ -238,8 +246,8 @@ impl Machines {
 
 #[test]
 fn the_durable_nodes_of_the_page_for_operators_serve() {
-    // `examples` runs the first five, and the test of leases the last.
-    let [_, _, _, _, _, service, first_start, _] = commands("operate/operating.md");
+    let [service] = commands("operate/by-hand.md#run-as-a-service");
+    let [first_start] = commands("operate/by-hand.md#the-first-start");
     let there = ["10.0.0.1:9000", "10.0.0.2:9000", "10.0.0.3:9000"];
     let machines = Machines::new("operating-service");
     let service = machines.here(&service.command, &there, "/var/lib/coracle/");
@@ -260,7 +268,7 @@ fn the_durable_nodes_of_the_page_for_operators_serve() {
 
 #[test]
 fn nodes_with_the_key_of_the_page_serve_those_that_have_it() {
-    let [new, node] = commands("operate/security.md");
+    let [new, node] = commands("operate/by-hand.md#use-a-key");
     let there = ["10.0.0.1:9000", "10.0.0.2:9000", "10.0.0.3:9000"];
     let machines = Machines::new("security-page");
     let key = machines.folder.join("cluster.key");
@@ -277,7 +285,7 @@ fn nodes_with_the_key_of_the_page_serve_those_that_have_it() {
 
 #[test]
 fn nodes_with_leases_serve_by_the_command_of_the_page_of_reads() {
-    let [with_lease] = commands("operate/operating.md#read-leases");
+    let [with_lease] = commands("operate/by-hand.md#read-leases");
     let machines = Machines::new("reads-page");
     let there = ["10.0.0.1:9000", "10.0.0.2:9000", "10.0.0.3:9000"];
     let with_lease = machines.here(&with_lease.command, &there, "/var/lib/coracle");
@@ -290,7 +298,7 @@ fn nodes_with_leases_serve_by_the_command_of_the_page_of_reads() {
     }
 }
 
-/// As the page on trouble says of a forgotten `--data-dir`.
+/// As the page on nodes with flags says of a forgotten `--data-dir`.
 #[test]
 fn nodes_that_store_nothing_get_directories_one_after_the_other() {
     // The option applies from each node's next start on.
@@ -309,7 +317,7 @@ fn nodes_that_store_nothing_get_directories_one_after_the_other() {
 
 #[test]
 fn a_cluster_is_backed_up_and_restored_by_the_steps_of_the_page() {
-    let [backup, inspect, restore, node, _, _, _, _] = commands("operate/recovery.md");
+    let [backup, inspect, restore, node] = commands("operate/by-hand.md#back-up-and-restore");
     let machines = Machines::new("backup-page");
     let trio = Cluster::steady(&[]);
     trio.done(&["add", "5"]);
@@ -330,7 +338,7 @@ fn a_cluster_is_backed_up_and_restored_by_the_steps_of_the_page() {
 
 #[test]
 fn a_survivor_on_disk_is_recovered_by_the_steps_of_the_page() {
-    let [_, _, _, _, inspect, recover, _, _] = commands("operate/recovery.md");
+    let [inspect, recover] = commands("operate/by-hand.md#recover-a-directory");
     let machines = Machines::new("recovery-page");
     let [first, second, third] = &machines.addresses;
     let start = format!(
@@ -359,7 +367,7 @@ fn a_survivor_on_disk_is_recovered_by_the_steps_of_the_page() {
 
 #[test]
 fn a_survivor_that_stores_nothing_is_recovered_as_the_page_says() {
-    let commands: [Shown; 2] = commands("operate/recovery.md#without-data-directories");
+    let commands: [Shown; 2] = commands("operate/by-hand.md#without-data-directories");
     let mut trio = Cluster::trio(&[]);
     trio.done(&["add", "5"]);
     trio[1].kill();

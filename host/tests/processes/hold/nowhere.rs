@@ -95,7 +95,7 @@ fn a_standby_reports_that_the_cluster_is_silent_and_that_it_is_back() {
 
 #[test]
 fn the_documented_units_have_no_start_limit() {
-    let files = ["use/hold.md", "operate/operating.md", "../host/package/coracle@.service"];
+    let files = ["use/hold.md", "operate/by-hand.md", "../host/package/coracle@.service"];
     for text in files.map(page) {
         let unit = text.split_once("[Unit]\n").unwrap().1.split_once("[Service]\n").unwrap().0;
         assert!(unit.contains("\nStartLimitIntervalSec=0\n"), "{unit}");
