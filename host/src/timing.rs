@@ -32,7 +32,7 @@ pub enum Profile {
     Lan,
     /// Round trips of 50 to 300 ms: 250ms heartbeats, failover within two seconds
     Wan,
-    /// LTE, satellite or battery power: 3s heartbeats, failover within ten seconds, under 0.5 MB
+    /// LTE, satellite or battery power: 3s heartbeats, failover within ten seconds, under 0.6 MB
     /// per hour
     Quiet,
 }

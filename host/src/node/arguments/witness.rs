@@ -10,7 +10,7 @@ struct Words {
     /// Run as a witness, which votes but holds no data, so that two servers survive the loss of one
     ///
     /// A witness needs under 2 MB of memory and, with --data-dir, 72 KiB of disk. It never leads,
-    /// and ignores standard input. Witnesses must be a minority of the voters.
+    /// and ignores standard input. At most half of the voters may be witnesses.
     #[arg(long, help_heading = HEADING)]
     witness: bool,
     /// With a witness, accept commands only while this many servers can store them
