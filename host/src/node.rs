@@ -89,8 +89,7 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
         let level = if arguments.is_service() { Level::Warn } else { Level::Info };
         log!(
             level,
-            "this node stores nothing, and begins empty when it is started again: --data-dir stores its \
-             state"
+            "this node stores nothing, and loses its state at a restart: --data-dir stores it"
         );
     }
     #[cfg(feature = "http")]

@@ -23,7 +23,7 @@ use crate::config_file::{ConfigFile, Machine};
 use crate::faults::SharedFaults;
 use crate::machine::machine;
 use crate::machines::Registry;
-use crate::os::{self, UdpSocket};
+use crate::os::{self, Instant, UdpSocket};
 use crate::print::complain;
 use crate::sizes::{STORE_BYTES, STORE_KEYS};
 use crate::threads;
@@ -95,7 +95,7 @@ fn create(arguments: &InitArguments, site: &Site) -> io::Result<ConfigFile> {
     }
     let bound = arguments.machine.address.clone().unwrap_or_default().bind(address::only)?;
     if !arguments.force
-        && let Some(from) = listen(&bound.socket)?
+        && let Some(from) = listen(&bound.socket, &[])?
     {
         return Err(io::Error::other(format!(
             "{from} sends to this address, so this machine seems to belong to a cluster; nothing was \
@@ -127,14 +127,20 @@ fn create(arguments: &InitArguments, site: &Site) -> io::Result<ConfigFile> {
 
 /// Listens for a cluster that still counts this address among its members. A machine that was
 /// reinstalled has no other trace of it.
-pub(super) fn listen(socket: &UdpSocket) -> io::Result<Option<SocketAddr>> {
-    socket.set_read_timeout(Some(LISTENING))?;
-    match socket.recv_from(&mut [0]) {
-        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-            Ok(None)
+pub(super) fn listen(socket: &UdpSocket, ignored: &[SocketAddr]) -> io::Result<Option<SocketAddr>> {
+    let begun = Instant::now();
+    while let Some(left) = LISTENING.checked_sub(begun.elapsed()).filter(|it| !it.is_zero()) {
+        socket.set_read_timeout(Some(left))?;
+        match socket.recv_from(&mut [0]) {
+            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+                break;
+            }
+            Err(error) => return Err(error),
+            Ok((_, from)) if ignored.contains(&from) => {}
+            Ok((_, from)) => return Ok(Some(from)),
         }
-        heard => heard.map(|(_, from)| Some(from)),
     }
+    Ok(None)
 }
 
 /// Runs a cluster's only node until `prepare` has returned.

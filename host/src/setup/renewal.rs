@@ -77,8 +77,12 @@ impl Restoration<'_> {
         let (name, data_dir) = (self.machine.name()?, site.data_dir(self.machine)?);
         self.check_data(&data_dir)?;
         let bound = self.machine.address.clone().unwrap_or_default().bind(address::only)?;
+        let known = &self.registry.machines;
+        // A witness cannot lead, and a name that does not resolve only makes this check stricter.
+        let witnesses = known.iter().filter(|it| it.witness);
+        let witnesses: Vec<_> = witnesses.filter_map(|it| any_address(&it.address).ok()).collect();
         if !self.force
-            && let Some(from) = init::listen(&bound.socket)?
+            && let Some(from) = init::listen(&bound.socket, &witnesses)?
         {
             return Err(io::Error::other(format!(
                 "a node of the old cluster at {from} sends to this address; nothing was changed. Stop \
@@ -86,7 +90,6 @@ impl Restoration<'_> {
             )));
         }
         // Surviving machines keep their ids.
-        let known = &self.registry.machines;
         let free = known.iter().map(|it| it.id).max().unwrap_or(0).saturating_add(1);
         let id = known.iter().find(|it| it.name == name).map_or(free, |it| it.id);
         let own = Machine { name, id, address: bound.text.clone(), witness: false };
