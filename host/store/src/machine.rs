@@ -36,7 +36,7 @@ pub use reading::{Changes, Recorded, Stored};
 
 use exports::Exports;
 use history::History;
-use mvcc::{Receipts, Tracking};
+use mvcc::{Receipts, Removals, Tracking};
 use records::Records;
 use renewals::Renewals;
 use snapshot::Frozen;
@@ -76,6 +76,7 @@ pub struct Store {
     moment: Moment,
     /// This and the fields below are not replicated.
     history: History,
+    removals: Removals,
     renewals: Renewals,
     exports: Exports,
     receipts: Receipts,
@@ -103,6 +104,7 @@ impl Store {
             tracking: None,
             moment: Moment::default(),
             history: History::default(),
+            removals: Removals::default(),
             renewals: Renewals::default(),
             exports: Exports::default(),
             receipts: Receipts::default(),

@@ -301,10 +301,14 @@ impl Store {
         let before = before.filter(|_| KeyRange::ALL.contains(&key));
         match &mut self.tracking {
             Some(tracking) if before.is_some() && !matches!(fate, Fate::Set(_)) => {
+                self.removals.push(version, key.clone(), tracking.last_removal);
                 tracking.last_removal = version;
             }
             None if before.is_some() => self.history.cannot_undo(version),
             _ => {}
+        }
+        if let Some(tracking) = self.tracking {
+            self.history.extend(tracking.floor, self.capacity);
         }
         self.history.push(version, key, fate, self.tracking.and(before));
     }

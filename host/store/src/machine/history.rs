@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::num::NonZeroU32;
 use std::ops::Range;
 
-use coracle_machines::store::{Cursor, is_listed};
+use coracle_machines::store::{Capacity, Cursor, is_listed};
 
 use super::{map::Bytes, records::Record, steps::step};
 use crate::numbers::DISTANT;
@@ -16,6 +16,8 @@ use index::KeyIndex;
 ///
 /// One entry counts for at most a quarter of that, so that watchers can follow a change to any
 /// number of keys. That takes at most as much memory again as those keys did in the store.
+///
+/// A store that tracks revisions [extends](Self::extend) it.
 ///
 /// Each change has a unique sequence number on this node.
 #[derive(Clone, Debug, Default)]
@@ -38,6 +40,9 @@ pub(crate) struct History {
     last: u64,
     /// The versions that recoveries have skipped. A cursor in there has seen changes that are lost.
     gaps: Vec<Range<u64>>,
+    /// Changes from this version on stay beyond the usual capacity, up to `extended`.
+    floor: u64,
+    extended: Size,
 }
 
 /// A change to a key.
@@ -99,6 +104,12 @@ impl History {
         self.last = version;
     }
 
+    /// Keeps the changes from `floor` on, up to a store's bytes and one change for each KiB of those.
+    pub(crate) fn extend(&mut self, floor: u64, capacity: Capacity) {
+        let bytes = usize::try_from(capacity.bytes).unwrap_or(usize::MAX);
+        (self.floor, self.extended) = (floor, Size { changes: bytes >> 10, bytes });
+    }
+
     /// The first version after the recovery that skipped this one, if any did.
     pub(crate) fn after_gap(&self, version: u64) -> Option<u64> {
         self.gaps.iter().find(|gap| gap.contains(&version)).map(|gap| gap.end)
@@ -144,7 +155,16 @@ impl History {
             self.recent_size.remove(size);
             self.recent += 1;
         }
-        while self.size.exceeds(MOST_CHANGES, MOST_BYTES) {
+        let Size { changes, bytes } = self.extended;
+        while self.size.exceeds(changes.max(MOST_CHANGES), bytes.max(MOST_BYTES)) {
+            self.forget_first();
+        }
+        // Dropping all of a compaction at once would stall the member.
+        for _ in 0..COMPACTED_PER_CHANGE {
+            let is_compacted = self.changes.front().is_some_and(|it| it.version < self.floor);
+            if !is_compacted || !self.size.exceeds(MOST_CHANGES, MOST_BYTES) {
+                break;
+            }
             self.forget_first();
         }
     }
@@ -316,6 +336,8 @@ impl Size {
 
 const MOST_CHANGES: usize = 65_536;
 const MOST_BYTES: usize = 16 << 20;
+/// The compacted versions that leave with each new change.
+const COMPACTED_PER_CHANGE: usize = 32;
 
 #[cfg(test)]
 mod tests;

@@ -9,6 +9,7 @@
 mod apply;
 mod command;
 mod past;
+mod removals;
 mod view;
 
 pub(super) use apply::{Receipts, Tracking};
@@ -18,6 +19,7 @@ pub use command::{
     encode_time_left,
 };
 pub use past::{Past, Revision, RevisionError, Update};
+pub(super) use removals::Removals;
 pub use view::{Item, Outcome, Receipt, View};
 
 #[cfg(test)]

@@ -137,6 +137,11 @@ impl KeyRange {
         self.first() <= key && self.end.as_deref().is_none_or(|end| key < end)
     }
 
+    /// Whether it has room for only one key.
+    pub(super) fn is_one_key(&self) -> bool {
+        self.end.as_deref().and_then(|end| end.strip_suffix(&[0])) == Some(&self.start)
+    }
+
     /// The start, or the first visible key if that is later.
     pub(super) fn first(&self) -> &[u8] {
         self.start.as_slice().max(&[1])

@@ -75,7 +75,8 @@ impl Store {
     }
 
     /// The changes to a range in the revisions `from..=through`, until they exceed `bytes`. Also
-    /// returns the revision to continue from.
+    /// returns the revision to continue from. Changes to other keys count as a few bytes each, so
+    /// that a long history is searched in several calls.
     ///
     /// # Errors
     /// If `from` is not available.
@@ -89,18 +90,22 @@ impl Store {
         let (mut revisions, mut size) = (Vec::<Revision>::new(), 0);
         let changes = self.changes_from(from).take_while(|(_, it)| it.version <= through);
         let mut next = from.max(through.min(self.version()) + 1);
-        for (number, change) in changes.filter(|(_, it)| range.contains(&it.key)) {
+        let mut last_seen = None;
+        for (number, change) in changes {
+            if last_seen.replace(change.version) != Some(change.version) && size > bytes {
+                next = change.version;
+                break;
+            }
+            if !range.contains(&change.key) {
+                size += SKIPPED_BYTES;
+                continue;
+            }
             let update = self.update(number, change);
-            let weight = update.bytes();
+            size += update.bytes();
             match revisions.last_mut() {
                 Some(last) if last.number == change.version => last.updates.push(update),
-                _ if size > bytes => {
-                    next = change.version;
-                    break;
-                }
                 _ => revisions.push(Revision { number: change.version, updates: vec![update] }),
             }
-            size += weight;
         }
         revisions.iter_mut().for_each(Revision::merge_repeated_keys);
         Ok((revisions, next))
@@ -125,11 +130,18 @@ impl Store {
         if oldest - from >= DISTANT / 2 {
             return compacted;
         }
-        // The history is short, and begins again with each restart. Nothing is missing if the range
-        // did not change in the forgotten part.
-        let is_unchanged = self.tracking.is_some_and(|it| it.last_removal < from)
-            && self.undoing(range, oldest).view().items(range).all(|item| item.modified < from);
-        if is_unchanged { Ok(oldest) } else { compacted }
+        if self.is_untouched(range, from, oldest) { Ok(oldest) } else { compacted }
+    }
+
+    /// Whether it is certain that a range did not change in `from..oldest`, which the history lacks.
+    fn is_untouched(&self, range: &KeyRange, from: u64, oldest: u64) -> bool {
+        let Some(tracking) = self.tracking else { return false };
+        let view = self.undoing(range, oldest).view();
+        // A key that is older than `from` cannot have been removed since.
+        let has_all_keys = range.is_one_key() && view.count(range) == 1
+            || tracking.last_removal < from
+            || self.removals.spare(range, from..oldest);
+        has_all_keys && view.items(range).all(|item| item.modified < from)
     }
 
     /// The revision from which the history has all changes, with what they replaced.
@@ -203,3 +215,6 @@ impl Update {
         size_of::<Self>() + self.key.len() + values.sum::<usize>()
     }
 }
+
+/// A page of 1 MiB then passes over at most 65,536 changes.
+const SKIPPED_BYTES: usize = 16;

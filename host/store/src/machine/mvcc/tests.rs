@@ -172,6 +172,76 @@ fn a_forgotten_revision_serves_only_if_its_range_has_not_changed() {
     assert_eq!(since(&restored(&store), "quiet"), Err(RevisionError::Compacted(5)));
 }
 
+/// The revisions of the changes to a range, from one on.
+fn numbers(store: &Store, range: &KeyRange, from: u64) -> Result<Vec<u64>, RevisionError> {
+    let (revisions, _) = store.revisions(range, (from, u64::MAX), usize::MAX)?;
+    Ok(revisions.iter().map(|it| it.number).collect())
+}
+
+fn prefix(name: &str) -> KeyRange {
+    KeyRange { start: format!("{name}/").into(), end: Some(format!("{name}0").into()) }
+}
+
+/// Writes this many MiB to one key.
+fn churn(store: &mut Store, mebibytes: usize) {
+    let value = "x".repeat(1 << 20);
+    (0..mebibytes).for_each(|_| drop(run(store, vec![put("busy", &value, 0)]).unwrap()));
+}
+
+#[test]
+fn a_removal_concerns_only_the_ranges_that_had_its_key() {
+    let mut store = new();
+    run(&mut store, vec![put("quiet/a", "", 0), put("other/a", "", 0)]).unwrap();
+    run(&mut store, vec![Step::Delete(prefix("other"))]).unwrap();
+    churn(&mut store, 60);
+    let mut restarted = restored(&store);
+    for store in [&mut store, &mut restarted] {
+        run(store, vec![Step::Delete(prefix("quiet"))]).unwrap();
+        assert_eq!(numbers(store, &KeyRange::key(b"quiet/a"), 2), Ok(vec![63]));
+        assert!(numbers(store, &KeyRange::key(b"other/a"), 2).is_err());
+        assert!(numbers(store, &prefix("other"), 2).is_err());
+        assert_eq!(numbers(store, &prefix("quiet"), 3), Ok(vec![63]));
+    }
+    assert_eq!(numbers(&store, &prefix("quiet"), 2), Ok(vec![63]));
+    assert_eq!(numbers(&store, &KeyRange::key(b"absent"), 2), Ok(vec![]));
+    // A snapshot does not say which key was removed.
+    assert_eq!(numbers(&restarted, &prefix("quiet"), 2), Err(RevisionError::Compacted(63)));
+}
+
+#[test]
+fn a_node_remembers_65_536_removals_or_4_mib_of_their_keys() {
+    for (key, most) in [(1, 65_536), (512, 8192)] {
+        let (mut removals, key) = (Removals::default(), std::sync::Arc::from(vec![b'k'; key]));
+        (1..=most).for_each(|it| removals.push(it, std::sync::Arc::clone(&key), it - 1));
+        assert!(removals.spare(&prefix("a"), 1..most));
+        removals.push(most + 1, key, most);
+        assert!(!removals.spare(&prefix("a"), 1..most) && removals.spare(&prefix("a"), 2..most));
+    }
+}
+
+#[test]
+fn the_history_grows_to_the_capacity_of_the_store_and_shrinks_after_a_compaction() {
+    let (mut store, busy) = (new(), KeyRange::key(b"busy"));
+    churn(&mut store, 55);
+    assert_eq!(numbers(&store, &busy, 1).unwrap().len(), 55);
+    churn(&mut store, 5);
+    assert_eq!(numbers(&store, &busy, 1), Err(RevisionError::Compacted(6)));
+    apply(&mut store, &Command::Compact(30).encode());
+    churn(&mut store, 1);
+    assert_eq!((store.history.from(), numbers(&store, &busy, 30).unwrap().len()), (30, 32));
+    // The store's own watchers keep their 16 MiB.
+    apply(&mut store, &Command::Compact(62).encode());
+    churn(&mut store, 1);
+    assert_eq!(store.history.end() - store.history.first(), 15);
+}
+
+#[test]
+fn a_long_history_of_other_keys_is_searched_in_pages() {
+    let mut store = new();
+    (0..100).for_each(|_| drop(run(&mut store, vec![put("busy", "", 0)])));
+    assert_eq!(store.revisions(&prefix("quiet"), (1, 100), 160), Ok((Vec::new(), 12)));
+}
+
 #[test]
 fn a_range_with_too_many_keys_is_not_deleted() {
     let mut store = new();
