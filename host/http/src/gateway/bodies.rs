@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use axum::body::{Body, Bytes, HttpBody as _, to_bytes};
 use axum::http::{Response, StatusCode};
@@ -10,7 +11,7 @@ use hyper::body::{Frame, Incoming};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::settings::Limits;
-use crate::budget::{BUFFER_BYTES, Budget, Reservation, SHORT_BYTES};
+use crate::budget::{BUFFER_BYTES, Budget, Holdings, PROGRESS_BYTES, Reservation, SHORT_BYTES};
 use crate::reply::Problem;
 
 /// Separate budgets, so that slow downloads cannot block uploads.
@@ -20,10 +21,22 @@ pub struct Bodies {
     limits: Limits,
 }
 
+/// What one connection may hold, if its protocol has several requests at a time.
+pub struct Parts {
+    requests: Budget,
+    responses: Budget,
+    pub holdings: Arc<Holdings>,
+}
+
 impl Bodies {
     pub fn new(limits: Limits) -> Self {
         let budget = || Budget::new(BUFFER_BYTES, SHORT_BYTES);
         Self { requests: budget(), responses: budget(), limits }
+    }
+
+    pub fn parts(&self) -> Parts {
+        let (requests, responses) = (self.requests.part(), self.responses.part());
+        Parts { requests, responses, holdings: Arc::default() }
     }
 
     /// Reads a request body of at most `limit` bytes. Keep the reservation until it is processed.
@@ -34,17 +47,19 @@ impl Bodies {
         &self,
         body: Incoming,
         limit: usize,
+        parts: Option<&Parts>,
     ) -> Result<(Bytes, Reservation), Problem> {
         if body.is_end_stream() {
             return Ok(Default::default());
         }
-        timeout(self.limits.body, self.collect(body, limit)).await.map_err(|_| slow())?
+        timeout(self.limits.body, self.collect(body, limit, parts)).await.map_err(|_| slow())?
     }
 
     async fn collect(
         &self,
         mut body: Incoming,
         limit: usize,
+        parts: Option<&Parts>,
     ) -> Result<(Bytes, Reservation), Problem> {
         let too_long = || {
             let why = format!("a body has at most {limit} bytes");
@@ -53,7 +68,9 @@ impl Bodies {
         let expected = body.size_hint().exact().map_or(Ok(limit), usize::try_from);
         let expected = expected.ok().filter(|length| *length <= limit).ok_or_else(too_long)?;
         let (mut bytes, mut reservation) = (Vec::new(), Reservation::default());
-        while let Some(frame) = self.next_frame(&mut body, &reservation).await? {
+        // Once memory is reserved: the length that counts as progress, and when it is due.
+        let (mut goal, mut due) = (0, None);
+        while let Some(frame) = self.next_frame(&mut body, &mut due).await? {
             let broken =
                 |error| Problem::new(StatusCode::BAD_REQUEST, format!("the body: {error}"));
             let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
@@ -64,9 +81,11 @@ impl Bodies {
             // All at once, because half-read bodies could block each other. And only now, so that
             // a mere Content-Length reserves nothing.
             if !self.requests.is_exempt(length) && reservation.bytes() == 0 {
-                let reserved = timeout(self.limits.queue, self.requests.reserve(expected));
-                reservation = reserved.await.map_err(|_| full())?;
+                reservation = self.reserve_request(expected, parts).await.ok_or_else(full)?;
                 bytes.reserve_exact(expected - bytes.len());
+            }
+            if reservation.bytes() > 0 && length >= goal {
+                (goal, due) = (length + PROGRESS_BYTES, Some(Instant::now() + self.limits.stall));
             }
             bytes.extend_from_slice(&data);
         }
@@ -77,21 +96,28 @@ impl Bodies {
         Ok((bytes.into(), reservation))
     }
 
+    async fn reserve_request(&self, bytes: usize, parts: Option<&Parts>) -> Option<Reservation> {
+        let (requests, queue) = (&self.requests, self.limits.queue);
+        match parts {
+            Some(parts) if parts.requests.waiters() >= MAX_WAITING_BODIES => None,
+            Some(it) => timeout(queue, requests.reserve_within(&it.requests, bytes)).await.ok(),
+            None => timeout(queue, requests.reserve(bytes)).await.ok(),
+        }
+    }
+
     /// Fails if the client stalls on memory that another request needs.
     async fn next_frame(
         &self,
         body: &mut Incoming,
-        reservation: &Reservation,
+        due: &mut Option<Instant>,
     ) -> Result<Option<hyper::Result<Frame<Bytes>>>, Problem> {
         let mut frame = poll_fn(|context| Pin::new(&mut *body).poll_frame(context));
-        if reservation.bytes() == 0 {
-            return Ok(frame.await);
-        }
+        let Some(due) = due else { return Ok(frame.await) };
         loop {
-            match timeout(self.limits.stall, &mut frame).await {
+            match timeout_at(*due, &mut frame).await {
                 Ok(frame) => return Ok(frame),
                 Err(_) if self.requests.is_contended() => return Err(slow()),
-                Err(_) => {}
+                Err(_) => *due = Instant::now() + self.limits.stall,
             }
         }
     }
@@ -102,11 +128,12 @@ impl Bodies {
     }
 
     /// Waits for the memory of a response. `None` if none becomes free.
-    pub async fn reserve(&self, bytes: usize) -> Option<Reservation> {
+    pub async fn reserve(&self, bytes: usize, parts: &Parts) -> Option<Reservation> {
         if self.responses.is_exempt(bytes) {
             return Some(Reservation::default());
         }
-        timeout(self.limits.queue, self.responses.reserve(bytes)).await.ok()
+        let reserved = self.responses.reserve_within(&parts.responses, bytes);
+        Some(parts.holdings.add(timeout(self.limits.queue, reserved).await.ok()?))
     }
 
     /// Runs a read, and counts its response until the client has received it.
@@ -158,3 +185,7 @@ fn full() -> Problem {
         "too many long values are on their way to or from slow clients; nothing happened",
     )
 }
+
+/// The long bodies of one connection that may wait for memory. Each uses up its stream's window, and
+/// together they must not use up that of the connection.
+const MAX_WAITING_BODIES: usize = 2000;

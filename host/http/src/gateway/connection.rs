@@ -11,6 +11,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use log::debug;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::select;
@@ -34,10 +35,14 @@ pub async fn serve(stream: TcpStream, claim: SlotGuard, frontend: Arc<Frontend>)
 
 async fn exchange(stream: TcpStream, slot: &Arc<Slot>, frontend: &Arc<Frontend>) {
     let Some(stream) = encrypted(stream, frontend).await else { return };
-    let stream = WriteTimeout::new(stream, Arc::clone(frontend));
+    let mut stream = WriteTimeout::new(stream, Arc::clone(frontend));
     if let Some(protocol) = frontend.protocol.clone() {
         let peer = Peer::new(Arc::clone(frontend), Arc::clone(slot));
-        return protocol.serve(Box::new(stream), peer).await;
+        stream.report_to(Arc::clone(&peer.parts.holdings));
+        return select! {
+            () = protocol.serve(Box::new(stream), Arc::clone(&peer)) => {}
+            () = peer.starves_others() => debug!("closing a connection that does not read its responses"),
+        };
     }
     let service = service_fn(|request| frontend.answer(request, slot).map(Ok::<_, Infallible>));
     let mut connection = http1::Builder::new()

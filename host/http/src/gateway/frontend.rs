@@ -88,7 +88,7 @@ impl Frontend {
         }
         let limit =
             if parts.uri.path() == "/v1/txn" { MAX_TRANSACTION_BYTES } else { MAX_BODY_BYTES };
-        let (body, _reservation) = match self.bodies.read(body, limit).await {
+        let (body, _reservation) = match self.bodies.read(body, limit, None).await {
             Ok(read) => read,
             Err(problem) => return problem.into_response(),
         };

@@ -8,6 +8,7 @@ use axum::body::Bytes;
 use axum::http::{Request, StatusCode};
 use hyper::body::Incoming;
 
+use super::bodies::Parts;
 use super::frontend::Frontend;
 use super::slots::Slot;
 use super::write_timeout::Stream;
@@ -34,6 +35,7 @@ pub struct Peer {
     frontend: Arc<Frontend>,
     slot: Arc<Slot>,
     requests: AtomicUsize,
+    pub(super) parts: Parts,
 }
 
 /// Protects a connection from being evicted as idle.
@@ -41,7 +43,19 @@ pub struct Busy(Arc<Peer>);
 
 impl Peer {
     pub(super) fn new(frontend: Arc<Frontend>, slot: Arc<Slot>) -> Arc<Self> {
-        Arc::new(Self { frontend, slot, requests: AtomicUsize::new(0) })
+        let parts = frontend.bodies.parts();
+        Arc::new(Self { frontend, slot, requests: AtomicUsize::new(0), parts })
+    }
+
+    /// Waits until the client stalls on memory that another needs. HTTP/2's flow control lets it do
+    /// that without ever blocking a write.
+    pub(super) async fn starves_others(&self) {
+        loop {
+            self.parts.holdings.stalled(self.frontend.limits.stall).await;
+            if self.frontend.is_short_of_memory() {
+                return;
+            }
+        }
     }
 
     /// Whether requests need a token.
@@ -80,13 +94,13 @@ impl Peer {
         body: Incoming,
         limit: usize,
     ) -> Result<(Bytes, Reservation), (StatusCode, String)> {
-        let read = self.frontend.bodies.read(body, limit).await;
+        let read = self.frontend.bodies.read(body, limit, Some(&self.parts)).await;
         read.map_err(|problem| (problem.status(), problem.why().to_owned()))
     }
 
     /// Waits for the memory of a response. `None` if none becomes free in time.
     pub async fn reserve(&self, bytes: usize) -> Option<Reservation> {
-        self.frontend.bodies.reserve(bytes).await
+        self.frontend.bodies.reserve(bytes, &self.parts).await
     }
 
     /// Waits until shutdown begins.

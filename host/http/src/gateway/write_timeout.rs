@@ -10,7 +10,7 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use super::frontend::Frontend;
 use super::settings::Limits;
-use crate::budget::SHORT_BYTES;
+use crate::budget::{Holdings, PROGRESS_BYTES, SHORT_BYTES};
 
 /// A connection, encrypted or not.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -22,31 +22,52 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 pub struct WriteTimeout {
     stream: Box<dyn Stream>,
     frontend: Arc<Frontend>,
-    /// Since when the peer has accepted no data, and the timer of the next check.
-    stalled: Option<(Instant, Pin<Box<Sleep>>)>,
+    stall: Option<Stall>,
+    holdings: Option<Arc<Holdings>>,
+}
+
+/// A write that was blocked, and has made little progress since.
+struct Stall {
+    /// When the peer last accepted data.
+    since: Instant,
+    written: usize,
+    next_check: Pin<Box<Sleep>>,
 }
 
 impl WriteTimeout {
     pub fn new(stream: Box<dyn Stream>, frontend: Arc<Frontend>) -> Self {
-        Self { stream, frontend, stalled: None }
+        Self { stream, frontend, stall: None, holdings: None }
+    }
+
+    /// Reports all written bytes as progress.
+    pub fn report_to(&mut self, holdings: Arc<Holdings>) {
+        self.holdings = Some(holdings);
     }
 
     /// Checks the outcome of an attempt to write `bytes`.
-    fn check_stall<T>(
+    fn check_stall(
         &mut self,
         context: &mut Context<'_>,
         bytes: usize,
-        written: Poll<io::Result<T>>,
-    ) -> Poll<io::Result<T>> {
-        if written.is_ready() {
-            self.stalled = None;
-            return written;
+        outcome: Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        if let Poll::Ready(written) = outcome? {
+            self.holdings.iter().for_each(|holdings| holdings.advance(written));
+            // A trickle must not restart the timer, or it could hold memory for ever.
+            self.stall.take_if(|stall| {
+                (stall.since, stall.written) = (Instant::now(), stall.written + written);
+                written == bytes || stall.written >= PROGRESS_BYTES
+            });
+            return Poll::Ready(Ok(written));
         }
         let Limits { answer, stall, .. } = self.frontend.limits;
         let is_long = bytes > SHORT_BYTES;
         let interval = if is_long { stall.min(answer) } else { answer };
-        let (since, timer) =
-            self.stalled.get_or_insert_with(|| (Instant::now(), Box::pin(sleep(interval))));
+        let Stall { since, next_check: timer, .. } = self.stall.get_or_insert_with(|| Stall {
+            since: Instant::now(),
+            written: 0,
+            next_check: Box::pin(sleep(interval)),
+        });
         loop {
             ready!(timer.as_mut().poll(context));
             if since.elapsed() >= answer || is_long && self.frontend.is_short_of_memory() {
@@ -92,11 +113,11 @@ impl AsyncWrite for WriteTimeout {
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let flushed = Pin::new(&mut self.stream).poll_flush(context);
-        self.check_stall(context, 0, flushed)
+        self.check_stall(context, 0, flushed.map_ok(|()| 0)).map_ok(drop)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let closed = Pin::new(&mut self.stream).poll_shutdown(context);
-        self.check_stall(context, 0, closed)
+        self.check_stall(context, 0, closed.map_ok(|()| 0)).map_ok(drop)
     }
 }

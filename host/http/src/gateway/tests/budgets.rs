@@ -31,12 +31,19 @@ fn upload(at: SocketAddr) -> String {
     ask(at, &format!("{head}: {MAX_BODY_BYTES}\r\n\r\n{}", "x".repeat(MAX_BODY_BYTES)))
 }
 
-/// Requests a response that takes the whole budget, and reads only its start.
+/// Requests a response that takes half of the budget, and reads only its start.
 fn stall(at: SocketAddr) -> TcpStream {
     let mut stream = connect(at);
     stream.write_all(GET_LONG.as_bytes()).unwrap();
     stream.read_exact(&mut [0; 12]).unwrap();
     stream
+}
+
+/// Fills the budget with stalled readers, of which one must make way for another client.
+fn expect_to_displace(at: SocketAddr) {
+    let stalled = [stall(at), stall(at)];
+    assert!(ask(at, GET_LONG).len() > LONG);
+    assert!(stalled.into_iter().any(|mut stream| rest(&mut stream).len() < LONG));
 }
 
 const GET_LONG: &str = "GET /long HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
@@ -70,10 +77,13 @@ fn an_upload_that_waits_too_long_is_refused() {
 #[test]
 fn a_long_response_waits_until_a_stalled_one_is_gone() {
     let gateway = start(&local(), Limits { queue: SHORT.queue, ..PATIENT });
-    let _stalled = stall(gateway.address());
+    let _first = stall(gateway.address());
+    assert!(ask(gateway.address(), GET_LONG).len() > LONG, "one client holds the whole budget");
+    let _second = stall(gateway.address());
     expect(&ask(gateway.address(), GET_LONG), "503", "too many long values");
 
     let gateway = start(&local(), PATIENT);
+    let _first = stall(gateway.address());
     let (stalled, mut waiting) = (stall(gateway.address()), connect(gateway.address()));
     waiting.write_all(GET_LONG.as_bytes()).unwrap();
     expect(&ask(gateway.address(), LAST_HELLO), "200", "page");
@@ -88,9 +98,7 @@ fn a_stalled_reader_is_closed_only_if_another_needs_its_memory() {
     std::thread::sleep(4 * SHORT.stall);
     assert!(rest(&mut undisturbed).len() > LONG);
 
-    let mut stalled = stall(gateway.address());
-    assert!(ask(gateway.address(), GET_LONG).len() > LONG);
-    assert!(rest(&mut stalled).len() < LONG);
+    expect_to_displace(gateway.address());
 }
 
 #[test]
@@ -104,9 +112,7 @@ fn a_stalled_stream_makes_way_for_one_that_waits() {
     let routes = Dispatcher::with_store(Router::new().route("/long", get(long)), clients);
     let limits = Limits { stall: SHORT.stall, ..PATIENT };
     let gateway = Gateway::serve(&local(), limits, routes).unwrap();
-    let mut stalled = stall(gateway.address());
-    assert!(ask(gateway.address(), GET_LONG).len() > LONG);
-    assert!(rest(&mut stalled).len() < LONG);
+    expect_to_displace(gateway.address());
 }
 
 #[test]
@@ -127,4 +133,26 @@ fn stalled_uploads_make_way_for_one_that_waits() {
         });
     }
     assert_eq!(&responses.recv_timeout(PATIENT.body / 2).unwrap(), b"HTTP/1.1 408");
+}
+
+#[test]
+fn uploads_that_trickle_make_way_for_one_that_waits() {
+    let gateway = start(&local(), Limits { stall: 10 * SHORT.stall, ..PATIENT });
+    let head = "PUT /length HTTP/1.1\r\nhost: localhost\r\ncontent-length";
+    let half = format!("{head}: {MAX_BODY_BYTES}\r\n\r\n{}", "x".repeat(32 << 10));
+    let mut streams: Vec<_> = (0..=FITTING).map(|_| connect(gateway.address())).collect();
+    for stream in &mut streams {
+        stream.write_all(half.as_bytes()).unwrap();
+        stream.set_nonblocking(true).unwrap();
+    }
+    let (start, mut status) = (Instant::now(), [0; 12]);
+    let mut is_answered = |stream: &mut TcpStream| {
+        let _closed = stream.write(b"x");
+        stream.read(&mut status).is_ok()
+    };
+    while !streams.iter_mut().any(&mut is_answered) {
+        assert!(start.elapsed() < PATIENT.body / 2, "they keep their memory");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    assert_eq!(&status, b"HTTP/1.1 408");
 }
