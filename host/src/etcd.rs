@@ -28,6 +28,9 @@ pub struct EtcdArguments {
     /// The URL that clients find in etcd's member list [default: from --etcd, or the node's address]
     #[arg(long, value_name = "URL", requires = "etcd", value_parser = parse_url)]
     etcd_url: Option<String>,
+    /// Interval of progress notifications, for watches that ask for them [default: 1m]
+    #[arg(long, value_name = "DURATION", requires = "etcd", value_parser = parse_interval)]
+    etcd_progress: Option<Duration>,
 }
 
 impl EtcdArguments {
@@ -55,7 +58,9 @@ pub fn start(
     roster: &Roster,
     timing: Timing,
 ) -> io::Result<Option<Gateway>> {
-    let EtcdArguments { etcd: Some(address), etcd_url } = &arguments.etcd else { return Ok(None) };
+    let EtcdArguments { etcd: Some(address), etcd_url, etcd_progress } = &arguments.etcd else {
+        return Ok(None);
+    };
     let staleness = Some(steps.staleness().clone());
     let settings = arguments.http.settings("--etcd", address, staleness, arguments.listeners())?;
     let url = if let Some(url) = etcd_url {
@@ -75,7 +80,8 @@ pub fn start(
     {
         warn!("etcd's member list names {url}, which clients on other machines cannot reach");
     }
-    let options = Options::new(url, Duration::from_micros(timing.election_max.0));
+    let mut options = Options::new(url, Duration::from_micros(timing.election_max.0));
+    options.progress_interval = etcd_progress.unwrap_or(options.progress_interval);
     let gateway = coracle_etcd::start(&settings, steps.handle(), options).map_err(|error| {
         io::Error::new(error.kind(), format!("cannot serve etcd's API: {error}"))
     })?;
@@ -89,6 +95,12 @@ fn parse_address(text: &str) -> Result<String, &'static str> {
     is_valid
         .then(|| text.to_owned())
         .ok_or("it must be HOST:PORT without a scheme, such as 10.0.0.1:2379")
+}
+
+fn parse_interval(text: &str) -> Result<Duration, &'static str> {
+    let range = Duration::from_millis(100)..=Duration::from_secs(24 * 3600);
+    let interval = humantime::parse_duration(text).ok().filter(|it| range.contains(it));
+    interval.ok_or("it must be a duration from 100ms to 24h, such as 5s")
 }
 
 fn specific(address: SocketAddr) -> Option<String> {

@@ -54,3 +54,13 @@ def test_a_stalled_watcher_catches_up(cluster):
         assert list(islice(revisions, len(written))) == written
         latest = server.put("k")
         assert next(revisions) == latest
+
+
+def test_a_lease_has_4096_keys(servers):
+    lease = servers[0].call("lease/grant", TTL=600)["ID"]
+    for batch in range(32):
+        keys = (encode(f"leased/{batch}/{number}") for number in range(128))
+        servers[0].call("kv/txn", success=[{"request_put": {"key": key, "lease": lease}} for key in keys])
+    with pytest.raises(Refused, match="a lease can have at most 4096 keys"):
+        servers[0].call("kv/put", key=encode("leased/more"), lease=lease)
+    servers[0].call("lease/revoke", ID=lease)

@@ -61,27 +61,6 @@ def test_an_event_larger_than_a_fragment_arrives_whole(servers):
         assert [(it.prev_kv.value, it.kv.value) for it in response.events] == [(b"a" * MIB, b"b" * MIB)]
 
 
-def test_a_call_waits_while_its_connection_has_1024(servers):
-    with connect(servers[0]) as channel, connect(servers[0]) as other:
-        # A call with a single request needs no thread in the client.
-        start = channel.unary_stream(
-            "/etcdserverpb.Watch/Watch", rpc.WatchRequest.SerializeToString, rpc.WatchResponse.FromString
-        )
-        streams = [start(create(key=b"calls"), timeout=PATIENCE) for _ in range(1024)]
-        assert all(next(it).created for it in streams)
-
-        waiting = rpc.KVStub(channel).Put.future(rpc.PutRequest(key=b"calls", value=b"late"), timeout=PATIENCE)
-        for _ in range(10):
-            rpc.KVStub(other).Put(rpc.PutRequest(key=b"calls/other"))
-        rpc.KVStub(other).Put(rpc.PutRequest(key=b"calls", value=b"early"))
-        assert all(next(it).events[0].kv.value == b"early" for it in streams)
-        assert not waiting.done()
-
-        streams.pop().cancel()
-        revision = waiting.result().header.revision
-        assert next(streams[0]).events[0].kv.mod_revision == revision
-
-
 def padded(request, size):
     """Encodes a request in exactly `size` bytes, with the help of an unknown field."""
     encoded = request.SerializeToString()

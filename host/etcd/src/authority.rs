@@ -1,19 +1,28 @@
-//! Repairs the `:authority` that etcd's Go client 3.4 sends with maintenance calls.
+//! Repairs an `:authority` that is not a valid one.
 //!
-//! Given a URL, as in `etcdctl endpoint status --cluster`, it sends all of it, scheme included. The
-//! HTTP/2 library rejects that, and has no option to allow it. So `://` becomes `x--` in the first
-//! header block, which keeps all lengths. Later requests refer to that entry of the HPACK table.
+//! gRPC clients put their whole target there, such as a URL or `#initially=[A;B]`, and etcd ignores
+//! it. The HTTP/2 library resets such a call, and has no option to allow it. So the value is
+//! overwritten with letters before the library reads it, which keeps the length of its frame.
+//!
+//! Its entry in the HPACK table may become shorter. That is harmless: entries are numbered from the
+//! newest, and the table only keeps old ones for longer than the client expects.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use coracle_http::Stream;
+use httlib_huffman::DecoderSpeed;
+use hyper::http::uri::Authority;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 pub struct Repaired {
     stream: Box<dyn Stream>,
     state: State,
+    /// Received bytes that end within a frame's head or a header block.
+    held: Vec<u8>,
+    /// How many of those have been inspected.
+    inspected: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,51 +30,20 @@ enum State {
     Start,
     /// The next frame begins after this many bytes.
     Before(usize),
+    /// The connection is not HTTP/2, or has ended.
     Done,
+}
+
+/// A string in a header block.
+struct Literal<'a> {
+    /// Its first byte, whose top bit marks Huffman's code.
+    head: &'a mut u8,
+    bytes: &'a mut [u8],
 }
 
 impl Repaired {
     pub fn new(stream: Box<dyn Stream>) -> Self {
-        Self { stream, state: State::Start }
-    }
-}
-
-impl State {
-    /// Inspects received bytes. It gives up on a frame that is split, which then stays as it is.
-    fn after(self, bytes: &mut [u8]) -> Self {
-        let mut next = match self {
-            Self::Start if bytes.starts_with(PREFACE) => PREFACE.len(),
-            Self::Before(next) => next,
-            Self::Start | Self::Done => return Self::Done,
-        };
-        while next < bytes.len() {
-            let Some((&mut [a, b, c, kind, ..], rest)) = bytes[next..].split_first_chunk_mut::<9>()
-            else {
-                return Self::Done;
-            };
-            let length = usize::from(a) << 16 | usize::from(b) << 8 | usize::from(c);
-            if kind == HEADERS {
-                rest.get_mut(..length).into_iter().for_each(repair);
-                return Self::Done;
-            }
-            next += 9 + length;
-        }
-        Self::Before(next - bytes.len())
-    }
-}
-
-/// Looks for a literal `:authority` (0x41) whose Huffman-coded value starts with a scheme.
-fn repair(block: &mut [u8]) {
-    for at in 0..block.len() {
-        match &mut block[at..] {
-            [0x41, 0x80..=0xff, 0x9d, 0x29, a @ 0xae, b @ 0xe3, c @ 0x0c, ..] => {
-                (*a, *b, *c) = (0xaf, 0xca, 0xcb);
-            }
-            [0x41, 0x80..=0xff, 0x9d, 0x29, 0xad, a @ 0x17, b @ 0x18, c @ 0x60..=0x63, ..] => {
-                (*a, *b, *c) = (0x1e, 0x56, 0x58 | *c & 3);
-            }
-            _ => {}
-        }
+        Self { stream, state: State::Start, held: Vec::new(), inspected: 0 }
     }
 }
 
@@ -75,10 +53,123 @@ impl AsyncRead for Repaired {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let filled = buffer.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
-        self.state = self.state.after(&mut buffer.filled_mut()[filled..]);
+        let Self { stream, state, held, inspected } = &mut *self;
+        while *inspected == 0 {
+            let start = buffer.filled().len();
+            ready!(Pin::new(&mut *stream).poll_read(context, buffer))?;
+            let received = &mut buffer.filled_mut()[start..];
+            if received.is_empty() {
+                (*state, *inspected) = (State::Done, held.len());
+                break;
+            }
+            let passed = if held.is_empty() { state.inspect(received) } else { 0 };
+            held.extend_from_slice(&received[passed..]);
+            buffer.set_filled(start + passed);
+            if passed > 0 {
+                return Poll::Ready(Ok(()));
+            }
+            *inspected = state.inspect(held);
+        }
+        let count = buffer.remaining().min(*inspected);
+        buffer.put_slice(&held[..count]);
+        held.drain(..count);
+        *inspected -= count;
         Poll::Ready(Ok(()))
+    }
+}
+
+impl State {
+    /// Repairs received bytes, and returns how many may pass. The rest must be offered again.
+    fn inspect(&mut self, bytes: &mut [u8]) -> usize {
+        let mut next = match *self {
+            Self::Start if bytes.starts_with(PREFACE) => PREFACE.len(),
+            Self::Start if PREFACE.starts_with(bytes) => return 0,
+            Self::Before(next) => next,
+            Self::Start | Self::Done => {
+                *self = Self::Done;
+                return bytes.len();
+            }
+        };
+        while let Some((&mut [a, b, c, kind, flags, ..], rest)) =
+            bytes.get_mut(next..).and_then(<[u8]>::split_first_chunk_mut::<9>)
+        {
+            let length = usize::from(a) << 16 | usize::from(b) << 8 | usize::from(c);
+            if kind == HEADERS && length <= MAX_FRAME_BYTES as usize {
+                let Some(payload) = rest.get_mut(..length) else { break };
+                let skip =
+                    usize::from(flags & PADDED != 0) + 5 * usize::from(flags & PRIORITY != 0);
+                payload.get_mut(skip..).and_then(find_authority).into_iter().for_each(repair);
+            }
+            next += 9 + length;
+        }
+        *self = Self::Before(next.saturating_sub(bytes.len()));
+        next.min(bytes.len())
+    }
+}
+
+/// The value of `:authority` in a header block, if it is spelled out (RFC 7541, section 6).
+fn find_authority(mut block: &mut [u8]) -> Option<Literal<'_>> {
+    loop {
+        let (mask, has_value) = match *block.first()? {
+            0x80.. => (0x7f, false),
+            0x40.. => (0x3f, true),
+            0x20.. => (0x1f, false),
+            _ => (0x0f, true),
+        };
+        let (_, index) = take_integer(&mut block, mask)?;
+        if has_value {
+            let is_authority = match index {
+                0 => take_literal(&mut block)?.decode()? == b":authority",
+                index => index == AUTHORITY_INDEX,
+            };
+            let value = take_literal(&mut block)?;
+            if is_authority {
+                return Some(value);
+            }
+        }
+    }
+}
+
+fn repair(literal: Literal<'_>) {
+    // A longer entry would push others out of the table too early.
+    let is_due = |value: Vec<u8>| {
+        literal.bytes.len() <= value.len() && Authority::try_from(value.as_slice()).is_err()
+    };
+    if literal.decode().is_some_and(is_due) {
+        *literal.head &= !HUFFMAN;
+        literal.bytes.fill(b'x');
+    }
+}
+
+/// Returns the first byte too, since it has flags.
+fn take_integer<'a>(block: &mut &'a mut [u8], mask: u8) -> Option<(&'a mut u8, usize)> {
+    let head = block.split_off_first_mut()?;
+    let mut number = usize::from(*head & mask);
+    if *head & mask < mask {
+        return Some((head, number));
+    }
+    for shift in [0, 7, 14] {
+        let byte = *block.split_off_first_mut()?;
+        number += usize::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some((head, number));
+        }
+    }
+    None
+}
+
+fn take_literal<'a>(block: &mut &'a mut [u8]) -> Option<Literal<'a>> {
+    let (head, length) = take_integer(block, !HUFFMAN)?;
+    Some(Literal { head, bytes: block.split_off_mut(..length)? })
+}
+
+impl Literal<'_> {
+    fn decode(&self) -> Option<Vec<u8>> {
+        if *self.head & HUFFMAN == 0 {
+            return Some(self.bytes.to_vec());
+        }
+        let mut text = Vec::new();
+        httlib_huffman::decode(self.bytes, &mut text, DecoderSpeed::FourBits).ok().map(|()| text)
     }
 }
 
@@ -114,24 +205,81 @@ impl AsyncWrite for Repaired {
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HEADERS: u8 = 1;
+const PADDED: u8 = 0x08;
+const PRIORITY: u8 = 0x20;
+const HUFFMAN: u8 = 0x80;
+/// The place of `:authority` in HPACK's static table.
+const AUTHORITY_INDEX: usize = 1;
+/// The longest frame that clients may send.
+pub const MAX_FRAME_BYTES: u32 = 16 << 10;
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
+
     use super::*;
 
-    #[test]
-    fn only_the_first_header_block_is_changed() {
-        let frame = |kind, value: [u8; 3]| {
-            [&[0, 0, 7, kind, 0, 0, 0, 0, 1, 0x41, 0x85, 0x9d, 0x29][..], &value].concat()
-        };
-        let (url, repaired) = ([0xae, 0xe3, 0x0c], [0xaf, 0xca, 0xcb]);
-        let connection = |first| {
-            [PREFACE, &frame(4, url), &frame(HEADERS, first), &frame(0, url), &frame(1, url)]
+    fn literal(text: &str, is_coded: bool) -> Vec<u8> {
+        let mut bytes = Vec::from(if is_coded { "" } else { text });
+        if is_coded {
+            httlib_huffman::encode(text.as_bytes(), &mut bytes).unwrap();
+        }
+        let flag = if is_coded { HUFFMAN } else { 0 };
+        match u8::try_from(bytes.len()).unwrap() {
+            length @ ..127 => [&[flag | length][..], &bytes].concat(),
+            length => [&[flag | 127, length - 127][..], &bytes].concat(),
+        }
+    }
+
+    /// Two requests that name the field in different ways, around data that looks like one.
+    fn connection(value: &[u8], data: &[u8]) -> Vec<u8> {
+        let frame = |kind, flags, payload: &[&[u8]]| {
+            let payload = payload.concat();
+            [&[0, 0, u8::try_from(payload.len()).unwrap(), kind, flags, 0, 0, 0, 1][..], &payload]
                 .concat()
         };
-        let mut bytes = connection(url);
-        let (first, second) = bytes.split_at_mut(PREFACE.len() + 12);
-        assert_eq!(State::Start.after(first).after(second), State::Done);
-        assert_eq!(bytes, connection(repaired));
+        let (path, name) = (literal("/a:b:c", true), literal(":authority", true));
+        let first = frame(HEADERS, 4, &[&[0x20, 0x83, 0x44], &path, &[0x41], value]);
+        let second = frame(HEADERS, PADDED | PRIORITY, &[&[1; 6], &[0], &name, value, &[0]]);
+        [PREFACE, &first, &frame(0, 0, &[&[0x41], data]), &second].concat()
+    }
+
+    /// What the server reads if the bytes arrive in pieces of this size.
+    fn received(bytes: &[u8], piece: usize) -> Vec<u8> {
+        let (mut client, server) = duplex(1 << 16);
+        let (mut server, mut read) = (Repaired::new(Box::new(server)), Vec::new());
+        for piece in bytes.chunks(piece) {
+            client.write_all(piece).now_or_never().unwrap().unwrap();
+            while server.read_buf(&mut read).now_or_never().is_some() {}
+        }
+        drop(client);
+        server.read_to_end(&mut read).now_or_never().unwrap().unwrap();
+        read
+    }
+
+    #[test]
+    fn every_invalid_authority_is_replaced_however_its_frame_is_split() {
+        let many = ["10.0.0.1:2379"; 12].join(",");
+        for text in ["http://db1:2379", "#initially=[10.0.0.1:2379;10.0.0.2:2379]", &many] {
+            for is_coded in [false, true] {
+                let value = literal(text, is_coded);
+                let length = value.len() - if value[0] & !HUFFMAN == 127 { 2 } else { 1 };
+                let expected = connection(&literal(&"x".repeat(length), false), &value);
+                for piece in [1, 2, 7, 30, 1000] {
+                    assert_eq!(received(&connection(&value, &value), piece), expected, "{text}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn everything_else_passes_unchanged_even_if_it_ends_early() {
+        let valid = connection(&literal("db1:2379", true), &[]);
+        for bytes in [&valid[..], b"POST /v3/kv/put HTTP/1.1\r\n\r\n"] {
+            for length in 1..=bytes.len() {
+                assert_eq!(received(&bytes[..length], 3), &bytes[..length]);
+            }
+        }
     }
 }

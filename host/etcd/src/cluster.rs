@@ -12,14 +12,16 @@ use tokio::time::sleep;
 use tonic::Code;
 
 use crate::error::{Error, NO_LEADER, Result};
+use crate::health::{FULL_PERCENT, lack_of_space, percent_full};
 use crate::member::{EtcdApi, member_id};
 use crate::messages::{
-    AlarmRequest, ClusterMember, Empty, HeaderResponse, MemberListRequest, MemberListResponse,
-    StatusResponse,
+    ClusterMember, Empty, HeaderResponse, MemberListRequest, MemberListResponse, StatusResponse,
 };
 
 /// The version of etcd that is reported. Clients parse it, so it has digits only.
-pub const VERSION: &str = "3.4.0";
+pub const VERSION: &str = "3.5.24";
+/// The version of its cluster, which never has a patch number.
+pub const CLUSTER_VERSION: &str = "3.5.0";
 
 impl EtcdApi {
     /// Works without a majority too, since Patroni replaces its own list with this one.
@@ -35,14 +37,6 @@ impl EtcdApi {
     pub async fn status(&self, _: Empty) -> Result<StatusResponse> {
         let (status, header) = self.look(status).await?;
         Ok(StatusResponse { header: Some(header), ..status })
-    }
-
-    /// There are never any alarms: a full store refuses only the writes that do not fit.
-    pub async fn alarm(&self, request: AlarmRequest) -> Result<HeaderResponse> {
-        if request.action == ACTIVATE {
-            return Err(Error::unsupported("alarms cannot be raised; see `coracle health`"));
-        }
-        self.defragment(Empty {}).await
     }
 
     /// There is nothing to do.
@@ -107,6 +101,11 @@ fn members(node: &HostNode<Store>, own_url: &str) -> Vec<ClusterMember> {
 fn status(node: &HostNode<Store>) -> StatusResponse {
     let (raft, bytes) = (node.raft(), node.machine().used_bytes());
     let own = raft.configuration().members.iter().find(|it| it.member == raft.member());
+    let percent = percent_full(node.machine());
+    let errors = [
+        raft.leader().is_none().then(|| NO_LEADER.text.into_owned()),
+        (percent >= FULL_PERCENT).then(|| format!("alarm:NOSPACE {}", lack_of_space(percent))),
+    ];
     StatusResponse {
         header: None,
         version: VERSION.to_owned(),
@@ -115,7 +114,7 @@ fn status(node: &HostNode<Store>) -> StatusResponse {
         raft_index: raft.commit().0,
         status_term: raft.term().0,
         raft_applied_index: raft.applied().0,
-        errors: Vec::from_iter(raft.leader().is_none().then(|| NO_LEADER.text.into_owned())),
+        errors: errors.into_iter().flatten().collect(),
         db_size_in_use: bytes,
         is_learner: own.is_some_and(|it| matches!(it.part, Part::Learner | Part::Recruit)),
     }
@@ -129,6 +128,5 @@ fn url_key(id: NodeId) -> String {
     format!("\0etcd\0url\0{id}")
 }
 
-const ACTIVATE: i32 = 1;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);

@@ -21,11 +21,12 @@ use tokio::select;
 use tonic::Code;
 use tonic::body::Body;
 
-use crate::authority::Repaired;
-use crate::cluster::VERSION;
+use crate::authority::{MAX_FRAME_BYTES, Repaired};
+use crate::cluster::{CLUSTER_VERSION, VERSION};
 use crate::error::{self, Error, Result};
 use crate::member::EtcdApi;
 use crate::methods::{Call, Format, Method};
+use crate::quota::{MAX_STREAMS, Quota};
 use crate::{grpc, json};
 
 impl Protocol for EtcdApi {
@@ -43,9 +44,10 @@ impl Protocol for EtcdApi {
         peer: Arc<Peer>,
     ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         Box::pin(async move {
-            let client = Arc::clone(&peer);
-            let service =
-                service_fn(move |request| answer(Arc::clone(&self), Arc::clone(&client), request));
+            let (client, quota) = (Arc::clone(&peer), Quota::new());
+            let service = service_fn(move |request| {
+                answer(Arc::clone(&self), Arc::clone(&client), quota.clone(), request)
+            });
             let builder = builder();
             let mut connection =
                 pin!(builder.serve_connection(TokioIo::new(Repaired::new(stream)), service));
@@ -87,28 +89,49 @@ fn builder() -> Builder<TokioExecutor> {
         .auto_date_header(false)
         .timer(TokioTimer::new())
         .keep_alive_interval(PING_INTERVAL)
-        .max_concurrent_streams(MAX_STREAMS)
+        .keep_alive_timeout(PING_TIMEOUT)
+        // Clients queue their calls at this limit, so streams that stay open must not reach it.
+        .max_concurrent_streams(MAX_STREAMS + MAX_BRIEF_CALLS)
+        // Every call that times out while this process stalls arrives together with its reset.
+        .max_pending_accept_reset_streams(MAX_CANCELLED_CALLS)
+        // These are counted over the whole life of a connection, which may last for years.
+        .max_local_error_reset_streams(1 << 20)
+        .max_frame_size(MAX_FRAME_BYTES)
+        .max_header_list_size(16 << 10)
+        // What each stream of a client that stops reading may keep here, outside the budgets.
+        .max_send_buf_size(128 << 10)
+        // Growing windows would let bodies arrive before they have memory.
+        .adaptive_window(false)
         .initial_stream_window_size(WINDOW_BYTES)
-        // Requests that wait for memory must not use up the window of those that have it.
-        .initial_connection_window_size(MAX_STREAMS * WINDOW_BYTES);
+        // Up to 2,000 requests wait for memory, and must leave some window to those that have it.
+        .initial_connection_window_size(2048 * WINDOW_BYTES);
     builder
 }
 
 async fn answer(
     member: Arc<EtcdApi>,
     peer: Arc<Peer>,
+    quota: Quota,
     request: Request<Incoming>,
 ) -> std::result::Result<Response<Body>, Infallible> {
     let (_busy, headers) = (peer.busy(), request.headers());
     let format = if grpc::is_grpc(headers) { Format::Protobuf } else { Format::Json };
     let flag = headers.get("hasleader").or_else(|| headers.get("grpc-metadata-hasleader"));
-    let call = Call { member, peer, format, needs_leader: flag.is_some_and(|it| it == "true") };
+    let needs_leader = flag.is_some_and(|it| it == "true");
+    let call = Call { member, peer, quota, format, needs_leader };
+    if format == Format::Json
+        && call.peer.foreign(&request).is_none()
+        && let Some((status, text)) = call.member.probe(request.uri()).await
+    {
+        return Ok(respond(status, "text/plain; charset=utf-8", whole(text.into())));
+    }
     Ok(match (route(call, request).await, format) {
-        (Ok(body), _) => respond(StatusCode::OK, format, body),
+        (Ok(body), Format::Json) => respond(StatusCode::OK, JSON, body),
+        (Ok(body), Format::Protobuf) => respond(StatusCode::OK, grpc::CONTENT_TYPE, body),
         (Err(error), Format::Protobuf) => grpc::refusal(error),
         (Err(error), Format::Json) => {
             let (status, body) = json::error(&error);
-            respond(status, format, whole(body))
+            respond(status, JSON, whole(body))
         }
     })
 }
@@ -120,7 +143,8 @@ async fn route(call: Call, request: Request<Incoming>) -> Result<Body> {
     }
     match path {
         "/version" => {
-            let versions = format!(r#"{{"etcdserver":"{VERSION}","etcdcluster":"{VERSION}"}}"#);
+            let versions =
+                format!(r#"{{"etcdserver":"{VERSION}","etcdcluster":"{CLUSTER_VERSION}"}}"#);
             return Ok(whole(versions.into()));
         }
         "/health" => {
@@ -159,11 +183,11 @@ async fn route(call: Call, request: Request<Incoming>) -> Result<Body> {
         Method::Streaming(method) => {
             let requests = if is_json { json::objects(body) } else { grpc::messages(body) };
             // The stream owns a guard, so that its connection is never idle.
-            let busy = call.peer.busy();
+            let guards = (call.peer.busy(), call.quota.stream()?);
             let responses = call
                 .streaming(method, requests)
                 .inspect(move |_| {
-                    let _busy = &busy;
+                    let _guards = &guards;
                 })
                 .boxed();
             if !is_json {
@@ -198,19 +222,22 @@ fn whole(bytes: Bytes) -> Body {
     Body::new(Full::new(bytes))
 }
 
-fn respond(status: StatusCode, format: Format, body: Body) -> Response<Body> {
-    let kind = if format == Format::Json { "application/json" } else { grpc::CONTENT_TYPE };
+fn respond(status: StatusCode, kind: &'static str, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
 
+const JSON: &str = "application/json";
 /// Enough for the longest command in base64.
 const MAX_BODY_BYTES: usize = 2 << 20;
 /// Requests without a token must not use the memory for long bodies.
 const MAX_PUBLIC_BYTES: usize = 16 << 10;
-const MAX_STREAMS: u32 = 1024;
+/// The calls that a connection can still make when it has all its streams open.
+const MAX_BRIEF_CALLS: u32 = 1024;
+const MAX_CANCELLED_CALLS: usize = 32_768;
 const WINDOW_BYTES: u32 = 64 << 10;
 /// Finds clients that have vanished while they were watching.
 const PING_INTERVAL: Duration = Duration::from_secs(600);
+const PING_TIMEOUT: Duration = Duration::from_secs(20);

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use coracle_machines::store::MAX_DELETIONS;
+use coracle_machines::store::{MAX_DELETIONS, MAX_LEASE_KEYS};
 use coracle_server::Failure;
 use coracle_store::Refusal;
 use coracle_store::mvcc::RevisionError;
@@ -56,6 +56,11 @@ impl Error {
         Self::new(Code::InvalidArgument, why.to_string())
     }
 
+    /// Reports a limit that etcd does not have.
+    pub fn exhausted(why: &str) -> Self {
+        Self::new(Code::ResourceExhausted, format!("coracle: {why}"))
+    }
+
     /// Refuses something that etcd has, and names coracle's way.
     pub fn unsupported(why: &str) -> Self {
         Self::new(Code::Unimplemented, format!("coracle: {why}"))
@@ -76,10 +81,11 @@ impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::KeyTooLong | Refusal::ValueTooLong => TOO_LARGE,
-            Refusal::TooManyKeys
-            | Refusal::OutOfSpace
-            | Refusal::TooManyLeases
-            | Refusal::TooManyLeaseKeys => NO_SPACE,
+            Refusal::TooManyKeys | Refusal::OutOfSpace => NO_SPACE,
+            Refusal::TooManyLeases => Self::exhausted("the store has reached its limit of leases"),
+            Refusal::TooManyLeaseKeys => Self::exhausted(&format!(
+                "a lease can have at most {MAX_LEASE_KEYS} keys: use several leases"
+            )),
             Refusal::NoSuchLease => NO_SUCH_LEASE,
             Refusal::NoSuchKey => NO_SUCH_KEY,
             Refusal::LeaseExists => LEASE_EXISTS,

@@ -47,6 +47,7 @@ pub fn write_key(out: &mut String, field: &str) {
         "raft_index" => "raftIndex",
         "raft_applied_index" => "raftAppliedIndex",
         "status_term" => "raftTerm",
+        "alarmed_member" => "memberID",
         "kind" => "type",
         other => other,
     };

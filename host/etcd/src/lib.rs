@@ -1,5 +1,5 @@
-//! etcd's v3 API for a coracle cluster: keys, watches, leases and the member list, over gRPC and
-//! JSON on one port.
+//! etcd's v3 API for a coracle cluster: keys, watches, leases, locks, elections and the member list,
+//! over gRPC and JSON on one port.
 //!
 //! This crate only translates. Everything that is replicated is in [`coracle_store::mvcc`].
 #![forbid(unsafe_code)]
@@ -8,14 +8,17 @@
 mod authority;
 mod cluster;
 mod connection;
+mod election;
 mod error;
 mod grpc;
+mod health;
 mod json;
 mod kv;
 mod lease;
 mod member;
 mod messages;
 mod methods;
+mod quota;
 mod range;
 #[cfg(test)]
 mod simulation;
@@ -40,13 +43,15 @@ pub struct Options {
     pub url: String,
     /// The cluster's longest election timeout.
     pub election_timeout: Duration,
+    /// The interval of progress notifications, for watches that ask for them. It must not be zero.
+    pub progress_interval: Duration,
 }
 
 impl Options {
-    /// Creates options with these values.
+    /// Creates options with these values, and progress notifications every minute.
     #[must_use]
     pub const fn new(url: String, election_timeout: Duration) -> Self {
-        Self { url, election_timeout }
+        Self { url, election_timeout, progress_interval: Duration::from_secs(60) }
     }
 }
 
@@ -56,11 +61,15 @@ impl Options {
 /// # Errors
 /// As for [`Gateway::start`].
 pub fn start(settings: &Settings, member: Handle<Store>, options: Options) -> io::Result<Gateway> {
+    if options.progress_interval.is_zero() {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "the progress interval is zero"));
+    }
     let batcher = Batcher::new(&member);
     let member = Arc::new(EtcdApi::new(batcher.handle().clone(), options));
     let gateway = Gateway::with_protocol(settings, Arc::<EtcdApi>::clone(&member))?;
     gateway.spawn(batcher.run());
     gateway.spawn(Arc::clone(&member).track_leader());
+    gateway.spawn(Arc::clone(&member).warn_of_space());
     gateway.spawn(member.advertise());
     Ok(gateway)
 }

@@ -261,6 +261,74 @@ messages! {
         action: i32 = (int32) ["GET", "ACTIVATE", "DEACTIVATE"],
     }
 
+    Alarm {
+        alarmed_member: u64 = (uint64),
+        alarm: i32 = (int32) ["NONE", "NOSPACE"],
+    }
+
+    AlarmResponse {
+        header: Option<ResponseHeader> = (message, optional),
+        alarms: Vec<Alarm> = (message, repeated),
+    }
+
+    CampaignRequest {
+        name: Bytes = (bytes = "bytes"),
+        lease: i64 = (int64),
+        value: Bytes = (bytes = "bytes"),
+    }
+
+    CampaignResponse {
+        header: Option<ResponseHeader> = (message, optional),
+        leader: Option<LeaderKey> = (message, optional),
+    }
+
+    LeaderKey {
+        name: Bytes = (bytes = "bytes"),
+        key: Bytes = (bytes = "bytes"),
+        rev: i64 = (int64),
+        lease: i64 = (int64),
+    }
+
+    LeaderRequest {
+        name: Bytes = (bytes = "bytes"),
+    }
+
+    LeaderResponse {
+        header: Option<ResponseHeader> = (message, optional),
+        kv: Option<KeyValue> = (message, optional),
+    }
+
+    ProclaimRequest {
+        leader: Option<LeaderKey> = (message, optional),
+        value: Bytes = (bytes = "bytes"),
+    }
+
+    ResignRequest {
+        leader: Option<LeaderKey> = (message, optional),
+    }
+
+    LockRequest {
+        name: Bytes = (bytes = "bytes"),
+        lease: i64 = (int64),
+    }
+
+    LockResponse {
+        header: Option<ResponseHeader> = (message, optional),
+        key: Bytes = (bytes = "bytes"),
+    }
+
+    UnlockRequest {
+        key: Bytes = (bytes = "bytes"),
+    }
+
+    HealthRequest {
+        service: String = (string),
+    }
+
+    HealthResponse {
+        status: i32 = (int32) ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"],
+    }
+
     AuthenticateRequest {
         password: String = (string, tag = "2"),
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_http::{Peer, Reservation};
-use futures_util::stream::{self, BoxStream, StreamExt as _};
+use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use prost::Message;
 use tokio::select;
 
@@ -12,6 +12,7 @@ use crate::error::{self, Error, Result};
 use crate::json::Json;
 use crate::member::EtcdApi;
 use crate::messages::{AuthenticateRequest, AuthenticateResponse, Empty};
+use crate::quota::Quota;
 use crate::watch;
 
 /// A stream of encoded messages.
@@ -45,12 +46,21 @@ pub enum Unary {
     Alarm,
     Defragment,
     Authenticate,
+    Lock,
+    Unlock,
+    Campaign,
+    Proclaim,
+    Leader,
+    Resign,
+    Health,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Streaming {
     Watch,
     KeepAlive,
+    Observe,
+    Health,
 }
 
 /// One call of a method.
@@ -58,6 +68,7 @@ pub enum Streaming {
 pub struct Call {
     pub member: Arc<EtcdApi>,
     pub peer: Arc<Peer>,
+    pub quota: Quota,
     pub format: Format,
     /// Whether the client would rather fail than wait at a member without a leader.
     pub needs_leader: bool,
@@ -83,6 +94,17 @@ impl Method {
             "Maintenance/Alarm" | "maintenance/alarm" => Unary::Alarm,
             "Maintenance/Defragment" | "maintenance/defragment" => Unary::Defragment,
             "Auth/Authenticate" | "auth/authenticate" => Unary::Authenticate,
+            "/v3lockpb.Lock/Lock" | "lock/lock" => Unary::Lock,
+            "/v3lockpb.Lock/Unlock" | "lock/unlock" => Unary::Unlock,
+            "/v3electionpb.Election/Campaign" | "election/campaign" => Unary::Campaign,
+            "/v3electionpb.Election/Proclaim" | "election/proclaim" => Unary::Proclaim,
+            "/v3electionpb.Election/Leader" | "election/leader" => Unary::Leader,
+            "/v3electionpb.Election/Resign" | "election/resign" => Unary::Resign,
+            "/v3electionpb.Election/Observe" | "election/observe" => {
+                return Ok(Self::Streaming(Streaming::Observe));
+            }
+            "/grpc.health.v1.Health/Check" => Unary::Health,
+            "/grpc.health.v1.Health/Watch" => return Ok(Self::Streaming(Streaming::Health)),
             "Watch/Watch" | "watch" => return Ok(Self::Streaming(Streaming::Watch)),
             "Lease/LeaseKeepAlive" | "lease/keepalive" => {
                 return Ok(Self::Streaming(Streaming::KeepAlive));
@@ -93,7 +115,11 @@ impl Method {
 
     /// Patroni 3.0 asks for the member list before it authenticates.
     pub const fn is_public(self) -> bool {
-        matches!(self, Self::Unary(Unary::MemberList | Unary::Authenticate))
+        matches!(
+            self,
+            Self::Unary(Unary::MemberList | Unary::Authenticate | Unary::Health)
+                | Self::Streaming(Streaming::Health)
+        )
     }
 }
 
@@ -105,6 +131,9 @@ impl Call {
             ($to:ident.$handler:ident) => {
                 // Boxed, since the largest handler would otherwise set the size of every task.
                 Box::new(Box::pin($to.$handler(format.decode(request)?)).await?)
+            };
+            (waiting $to:ident.$handler:ident) => {
+                Box::new(Box::pin(self.waiting($to.$handler(format.decode(request)?))).await?)
             };
         }
         let response: Box<dyn Encode> = match method {
@@ -122,6 +151,13 @@ impl Call {
             Unary::Alarm => call!(member.alarm),
             Unary::Defragment => call!(member.defragment),
             Unary::Authenticate => call!(self.authenticate),
+            Unary::Lock => call!(waiting member.lock),
+            Unary::Unlock => call!(member.unlock),
+            Unary::Campaign => call!(waiting member.campaign),
+            Unary::Proclaim => call!(member.proclaim),
+            Unary::Leader => call!(member.leader),
+            Unary::Resign => call!(member.resign),
+            Unary::Health => call!(member.health),
         };
         // Until it is encoded, a response shares its values with the store.
         let bytes = response.bytes(format);
@@ -145,9 +181,11 @@ impl Call {
                     let messages = [Some(Ok(response.encode_as(format)))];
                     messages.into_iter().chain(is_last.then_some(None)).collect()
                 };
-                let messages = watch::serve(member, requests.boxed()).flat_map(move |response| {
-                    stream::iter(response.map_or_else(|error| vec![Some(Err(error))], encode))
-                });
+                let messages = watch::serve(member, self.quota.clone(), requests.boxed()).flat_map(
+                    move |response| {
+                        stream::iter(response.map_or_else(|error| vec![Some(Err(error))], encode))
+                    },
+                );
                 messages.scan((), |(), message| std::future::ready(message)).boxed()
             }
             Streaming::KeepAlive => {
@@ -159,18 +197,43 @@ impl Call {
                 };
                 requests.map(renew).buffered(CONCURRENT_RENEWALS).boxed()
             }
+            Streaming::Observe => {
+                let observe = move |request| {
+                    let member = Arc::clone(&member);
+                    async move { member.observe(format.decode(request)?).await }
+                };
+                let responses = requests.take(1).and_then(observe).try_flatten();
+                responses.map_ok(move |response| response.encode_as(format)).boxed()
+            }
+            Streaming::Health => {
+                let watch = move |request: Result<Bytes>| -> Result<_> {
+                    let responses = member.watch_health(&format.decode(request?)?);
+                    Ok(responses.map(move |response| Ok(response.encode_as(format))))
+                };
+                requests.take(1).map(watch).try_flatten().boxed()
+            }
         };
         let next = |(call, mut responses): (Self, Messages)| async move {
-            let mut is_leaderless = call.member.is_leaderless.subscribe();
-            let response = select! {
-                biased;
-                () = call.peer.ended() => Err(error::STOPPED),
-                _ = is_leaderless.wait_for(|it| *it), if call.needs_leader => Err(error::NO_LEADER),
-                response = responses.next() => response.transpose(),
-            };
+            let response = call.unless_ended(async { responses.next().await.transpose() }).await;
             Ok(response?.map(|response| (response, (call, responses))))
         };
         stream::try_unfold((self, responses), next).boxed()
+    }
+
+    /// Runs a call that can wait for any time.
+    async fn waiting<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
+        let _ticket = self.quota.stream()?;
+        self.unless_ended(call).await
+    }
+
+    async fn unless_ended<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let mut is_leaderless = self.member.is_leaderless.subscribe();
+        select! {
+            biased;
+            () = self.peer.ended() => Err(error::STOPPED),
+            _ = is_leaderless.wait_for(|it| *it), if self.needs_leader => Err(error::NO_LEADER),
+            result = work => result,
+        }
     }
 
     /// Any user's password is a token of the HTTP API, which then also serves as etcd's token.
@@ -222,7 +285,7 @@ impl<T: Message + Json> Encode for T {
 
 /// Names coracle's way for a method that it lacks.
 fn unsupported(path: &str) -> Error {
-    const WAYS: [(&str, &str); 8] = [
+    const WAYS: [(&str, &str); 6] = [
         (
             "auth/",
             "there are no users or roles: use a token of the HTTP API as any user's password",
@@ -231,8 +294,6 @@ fn unsupported(path: &str) -> Error {
         ("snapshot", "take backups with `coracle backup`"),
         ("hash", "members compare their states themselves: see `coracle status`"),
         ("leader", "move the leadership with `coracle transfer`"),
-        ("lock", "use your client library's lock, `etcdctl lock` or `coracle hold`"),
-        ("election", "use your client library's election, `etcdctl elect` or `coracle hold`"),
         ("/v2", "only etcd's v3 API is served: configure the client for it (`etcd3` in Patroni)"),
     ];
     let lower = path.to_ascii_lowercase();

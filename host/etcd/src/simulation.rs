@@ -22,6 +22,7 @@ use crate::messages::{
     Compare, DeleteRangeRequest, Event, KeyValue, Lease, LeaseGrantRequest, PutRequest,
     RangeRequest, RequestOp, ResponseHeader, TxnRequest, WatchCreateRequest, WatchRequest,
 };
+use crate::quota::Quota;
 
 /// The API of one node, in whichever process runs there.
 struct Api {
@@ -76,7 +77,11 @@ impl Api {
         let request = WatchRequest { create_request: Some(create), ..WatchRequest::default() };
         let mut responses = {
             let _context = self.runtime.enter();
-            crate::watch::serve(Arc::clone(&member), stream::iter([Ok(request)]).boxed())
+            crate::watch::serve(
+                Arc::clone(&member),
+                Quota::new(),
+                stream::iter([Ok(request)]).boxed(),
+            )
         };
         let mut next =
             move || self.call(&member, responses.next())??.ok().filter(|it| !it.canceled);

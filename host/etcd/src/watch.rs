@@ -4,13 +4,12 @@ mod feed;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use coracle::Epoch;
 use coracle_store::mvcc::{KeyRange, RevisionError, Update};
 use futures_util::StreamExt as _;
-use futures_util::stream::{self, BoxStream, Fuse};
+use futures_util::stream::{self, BoxStream, Fuse, ReadyChunks};
 use prost::Message as _;
 use tokio::select;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
@@ -19,6 +18,7 @@ use tonic::Code;
 use crate::error::{Error, Result};
 use crate::member::EtcdApi;
 use crate::messages::{Event, KeyValue, WatchCreateRequest, WatchRequest, WatchResponse};
+use crate::quota::{MAX_WATCHES, Quota, Ticket};
 use crate::range::{key_range, positive};
 pub use feed::Feed;
 use feed::{Delivery, Mailbox, Subscription};
@@ -27,7 +27,14 @@ type Requests = BoxStream<'static, Result<WatchRequest>>;
 
 struct Stream {
     member: Arc<EtcdApi>,
-    requests: Fuse<Requests>,
+    quota: Quota,
+    requests: Fuse<ReadyChunks<Requests>>,
+    /// The rest of the requests that arrived together.
+    batch: std::vec::IntoIter<Result<WatchRequest>>,
+    /// Whether the cluster was asked for its revision since then.
+    has_asked: bool,
+    /// The deliveries to handle before the next request.
+    owed: usize,
     /// Joined with the first watch.
     feed: Option<Arc<Feed>>,
     mailbox: Arc<Mailbox>,
@@ -44,18 +51,25 @@ struct Stream {
 struct Watch {
     request: WatchCreateRequest,
     subscription: Arc<Subscription>,
+    _ticket: Ticket,
 }
 
 /// Serves a stream. It continues after the last request, until the client disconnects.
 pub fn serve(
     member: Arc<EtcdApi>,
+    quota: Quota,
     requests: Requests,
 ) -> BoxStream<'static, Result<WatchResponse>> {
-    let mut timer = interval_at(Instant::now() + PROGRESS_INTERVAL, PROGRESS_INTERVAL);
+    let interval = member.options.progress_interval;
+    let mut timer = interval_at(Instant::now() + interval, interval);
     timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let state = Stream {
         member,
-        requests: requests.fuse(),
+        quota,
+        requests: requests.ready_chunks(BATCH_REQUESTS).fuse(),
+        batch: Vec::new().into_iter(),
+        has_asked: false,
+        owed: 0,
         feed: None,
         mailbox: Arc::default(),
         watches: BTreeMap::new(),
@@ -84,11 +98,24 @@ impl Stream {
         if self.report_progress() {
             return Ok(());
         }
+        if self.owed > 0 {
+            self.owed -= 1;
+            self.mailbox.take().into_iter().for_each(|delivery| self.on_delivery(delivery));
+            return Ok(());
+        }
+        if let Some(request) = self.batch.next() {
+            self.on_request(request?).await?;
+            // Events and requests take turns, so that neither waits for a flood of the other.
+            self.owed = self.mailbox.len();
+            return Ok(());
+        }
         let awaited = self.progress.values().min().copied();
         let (feed, mailbox) = (self.feed.clone(), Arc::clone(&self.mailbox));
         select! {
             biased;
-            Some(request) = self.requests.next() => self.on_request(request?).await?,
+            Some(batch) = self.requests.next() => {
+                (self.batch, self.has_asked) = (batch.into_iter(), false);
+            }
             delivery = mailbox.next() => self.on_delivery(delivery),
             has_ended = reach(feed.as_deref(), awaited) => if has_ended {
                 return Err(new_epoch());
@@ -122,14 +149,16 @@ impl Stream {
         let revision = self.join(start.is_none()).await?;
         let key: &[u8] = if request.key.is_empty() { &[0] } else { &request.key };
         let range = key_range(key, &request.range_end);
-        if let Some(reason) = self.refusal(&request, &range) {
-            let response = self.response(NO_WATCH, revision);
-            let cancel_reason = reason.to_owned();
-            let refused =
-                WatchResponse { created: true, canceled: true, cancel_reason, ..response };
-            self.output.push_back(refused);
-            return Ok(());
-        }
+        let ticket = match self.admit(&request, &range) {
+            Ok(ticket) => ticket,
+            Err(reason) => {
+                let (response, cancel_reason) = (self.response(NO_WATCH, revision), reason.into());
+                let refused =
+                    WatchResponse { created: true, canceled: true, cancel_reason, ..response };
+                self.output.push_back(refused);
+                return Ok(());
+            }
+        };
         let mut id = request.watch_id;
         if id == 0 {
             id = (self.next_id..).find(|id| !self.watches.contains_key(id)).unwrap_or(i64::MAX);
@@ -140,22 +169,28 @@ impl Stream {
         let response = self.response(id, revision.min(from - 1));
         self.output.push_back(WatchResponse { created: true, ..response });
         let subscription = self.subscribe(id, range, from);
-        self.watches.insert(id, Watch { request, subscription });
+        self.watches.insert(id, Watch { request, subscription, _ticket: ticket });
         Ok(())
     }
 
-    fn refusal(&self, request: &WatchCreateRequest, range: &KeyRange) -> Option<&'static str> {
+    fn admit(
+        &self,
+        request: &WatchCreateRequest,
+        range: &KeyRange,
+    ) -> std::result::Result<Ticket, &'static str> {
         let on_node = self.feed.as_ref().map_or(0, |feed| feed.subscriptions());
         if range.end.as_ref().is_some_and(|end| *end <= range.start) {
-            Some("mvcc: watcher range is empty")
+            Err("mvcc: watcher range is empty")
         } else if request.watch_id < 0 || request.start_revision < 0 {
-            Some("coracle: a watch's id and revision must not be negative")
+            Err("coracle: a watch's id and revision must not be negative")
         } else if request.watch_id != 0 && self.watches.contains_key(&request.watch_id) {
-            Some("mvcc: duplicate watch ID provided on the WatchStream")
+            Err("mvcc: duplicate watch ID provided on the WatchStream")
         } else if on_node.max(self.watches.len()) >= MAX_WATCHES {
-            Some("coracle: this node has reached its limit of 65,536 watches")
+            Err("coracle: this node has reached its limit of 65,536 watches")
         } else {
-            None
+            self.quota
+                .watch()
+                .ok_or("coracle: this connection has reached its limit of 32,768 watches")
         }
     }
 
@@ -165,6 +200,7 @@ impl Stream {
         // Without a majority a watch stays open, and continues from this member's state.
         if is_fresh
             && self.member.has_leader()
+            && !std::mem::replace(&mut self.has_asked, true)
             && let Err(error) = self.member.read(|_| ()).await
             && error.code != Code::Unavailable
         {
@@ -260,7 +296,9 @@ impl Stream {
         let due: Vec<_> = self.progress.extract_if(.., |_, awaited| *awaited <= settled).collect();
         for (id, _) in &due {
             // A watch of the future would resume too early.
-            if self.watches.get(id).is_none_or(|watch| watch.subscription.from <= settled + 1) {
+            let has_begun = |watch: &Watch| watch.subscription.from <= settled + 1;
+            if self.watches.get(id).map_or_else(|| self.watches.values().all(has_begun), has_begun)
+            {
                 self.output.push_back(self.response(*id, settled));
             }
         }
@@ -319,7 +357,7 @@ fn new_epoch() -> Error {
 }
 
 const NO_WATCH: i64 = -1;
-const MAX_WATCHES: usize = 65_536;
+/// The requests that share one linearizable read.
+const BATCH_REQUESTS: usize = 128;
 /// The size of a page of history, and of a fragment.
 const PAGE_BYTES: usize = 1 << 20;
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);

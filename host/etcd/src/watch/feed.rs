@@ -235,6 +235,10 @@ impl Mailbox {
         }
     }
 
+    pub fn len(&self) -> usize {
+        lock(&self.queue).0.len()
+    }
+
     pub fn take(&self) -> Option<Delivery> {
         let mut queue = lock(&self.queue);
         let (delivery, bytes) = queue.0.pop_front()?;

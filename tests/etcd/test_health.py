@@ -1,0 +1,65 @@
+"""Probes, progress notifications, and a store that fills up."""
+
+import json
+import urllib.error
+import urllib.request
+
+import grpc
+import pytest
+from cluster import PATIENCE, WITNESS, encode, result_of, until
+
+SERVING, NOT_SERVING = b"\x08\x01", b"\x08\x02"
+
+
+def get(server, path):
+    try:
+        with urllib.request.urlopen(server.url + path, timeout=PATIENCE) as response:
+            return response.status, response.read().decode()
+    except urllib.error.HTTPError as error:
+        return error.code, error.read().decode()
+
+
+def test_a_node_without_a_majority_is_alive_but_not_ready(cluster):
+    one, two = cluster.form()
+    assert json.loads(get(one, "/version")[1]) == {"etcdserver": "3.5.24", "etcdcluster": "3.5.0"}
+    assert get(one, "/readyz") == get(one, "/readyz/linearizable_read") == (200, "ok\n")
+    assert get(one, "/livez?verbose") == (200, "[+]serializable_read ok\nok\n")
+    with grpc.insecure_channel(f"{one.host}:{one.port}") as channel:
+        check = channel.unary_unary("/grpc.health.v1.Health/Check")
+        states = channel.unary_stream("/grpc.health.v1.Health/Watch")(b"", timeout=PATIENCE)
+        assert check(b"") == next(states) == SERVING
+        with pytest.raises(grpc.RpcError, match="NOT_FOUND"):
+            check(b"\x0a\x05other")
+        with pytest.raises(grpc.RpcError, match="UNIMPLEMENTED"):
+            channel.unary_unary("/etcdserverpb.Maintenance/Downgrade")(b"")
+        with cluster.killed(two.node), cluster.killed(WITNESS):
+            assert next(states) == check(b"") == NOT_SERVING
+            status, text = get(one, "/readyz")
+            assert status == 503 and "[-]linearizable_read failed" in text
+            assert get(one, "/livez")[0] == 200
+        assert next(states) == SERVING
+
+
+def test_a_store_warns_before_it_is_full_and_is_not_ready_then(cluster):
+    one, _ = cluster.form("--store-bytes", "100000")
+    one.put("a", "v" * 81_000)
+    until(lambda: "the store is 81 % full" in cluster.log(1))
+    assert get(one, "/readyz")[0] == 200 and "alarms" not in one.call("maintenance/alarm")
+    one.put("b", "v" * 18_000)
+    status, text = get(one, "/readyz")
+    assert status == 503 and "[-]store_space failed: coracle: the store is 99 % full" in text
+    assert get(one, "/readyz?exclude=store_space")[0] == get(one, "/livez")[0] == 200
+    assert one.call("maintenance/alarm")["alarms"] == [{"memberID": "1", "alarm": "NOSPACE"}]
+    assert "NOSPACE" in one.call("maintenance/status")["errors"][0]
+    one.call("kv/deleterange", key=encode("b"))
+    until(lambda: get(one, "/readyz")[0] == 200)
+
+
+def test_progress_comes_at_the_configured_interval(cluster):
+    one, _ = cluster.form("--etcd-progress", "100ms")
+    with one.post("watch", {"create_request": {"key": encode("idle"), "progress_notify": True}}, {}) as response:
+        messages = map(result_of, response)
+        assert next(messages)["created"]
+        for _ in range(3):
+            revision = one.put("other")
+            assert "events" not in next(it for it in messages if int(it["header"]["revision"]) >= revision)
