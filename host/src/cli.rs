@@ -12,6 +12,8 @@ use crate::bench::{BenchArguments, FloorArguments};
 use crate::board::BoardArguments;
 #[cfg(feature = "zeromq")]
 use crate::broker::BrokerArguments;
+#[cfg(feature = "http")]
+use crate::certificates::CertificatesArguments;
 use crate::client::{ANYWHERE, ClientArguments, OF_SET};
 use crate::cluster::ClusterArguments;
 use crate::config_file::check::ConfigArguments;
@@ -76,6 +78,8 @@ impl Action {
         match self {
             Self::Key(arguments) => !arguments.is_new(),
             Self::Board(arguments) => arguments.uses_keys(),
+            #[cfg(feature = "http")]
+            Self::Certificates(_) => false,
             _ => !matches!(
                 self,
                 Self::Holds(_)
@@ -265,6 +269,16 @@ pub enum Action {
     /// members.
     #[command(verbatim_doc_comment)]
     Key(KeyArguments),
+    /// Issue TLS certificates for servers and clients, from an authority of your own
+    ///
+    ///   coracle certificates pki --server a=10.0.0.1,localhost --client backend
+    ///
+    /// The first call creates the authority, ca.crt and ca.key, which lasts 20 years. Later calls
+    /// use it, and replace the certificates that they name. Nodes take a server's files with
+    /// --http-cert and --http-key, and ca.crt with --http-client-ca. Keep ca.key secret.
+    #[cfg(feature = "http")]
+    #[command(verbatim_doc_comment)]
+    Certificates(CertificatesArguments),
     /// Save a consistent copy of a running cluster's store
     ///
     /// One node freezes its state and keeps serving. The file has every change that was

@@ -32,6 +32,10 @@ pub struct HttpArguments {
     /// Private key for --http-cert
     #[arg(long, value_name = "FILE", requires_all = [LISTENERS, "http_cert"])]
     http_key: Option<PathBuf>,
+    /// Accept a client certificate from an authority in this file in place of a token; see
+    /// `coracle certificates`
+    #[arg(long, value_name = "FILE", requires = "http_cert")]
+    http_client_ca: Option<PathBuf>,
     /// Accept requests for this host name too, such as a proxy's
     #[arg(long, value_name = "NAME", requires = LISTENERS)]
     http_host: Vec<String>,
@@ -88,6 +92,7 @@ impl HttpArguments {
             (None, Some(keys)) => Tokens::Keys(keys.clone()),
             (None, None) => Tokens::None,
         };
+        settings.client_authorities.clone_from(&self.http_client_ca);
         if settings.lack_a_token() {
             return Err(io::Error::other(format!(
                 "{flag} {address}: other machines could change the cluster through it. Name a file with a token, \

@@ -5,6 +5,8 @@ mod bench;
 mod board;
 #[cfg(feature = "zeromq")]
 mod broker;
+#[cfg(feature = "http")]
+mod certificates;
 mod cli;
 mod client;
 mod cluster;
@@ -151,6 +153,8 @@ fn run(action: Action) -> ExitCode {
         Action::Service(arguments) => service::run(&arguments),
         Action::IsLeader(arguments) => is_leader::run(&arguments),
         Action::Key(arguments) => end(key::run(&arguments)),
+        #[cfg(feature = "http")]
+        Action::Certificates(arguments) => end(certificates::run(&arguments)),
         Action::Inspect(arguments) => inspect::run(&arguments),
         Action::Recover(arguments) => recover::run(&arguments),
         Action::Backup(arguments) => backup::run(&arguments),
@@ -197,6 +201,8 @@ const fn usual_level(action: &Action) -> LevelFilter {
         | Action::Completions(_)
         | Action::Manual(_)
         | Action::Floor(_) => LevelFilter::Warn,
+        #[cfg(feature = "http")]
+        Action::Certificates(_) => LevelFilter::Warn,
         #[cfg(target_os = "linux")]
         Action::Guard(_) => LevelFilter::Warn,
         #[cfg(all(target_os = "linux", feature = "service"))]

@@ -3,6 +3,7 @@
 mod access;
 mod bodies;
 mod certificate;
+mod client_certificate;
 mod connection;
 mod files;
 mod frontend;
@@ -73,7 +74,7 @@ impl Gateway {
     /// If one of them is unusable.
     pub fn check(settings: &Settings) -> io::Result<()> {
         Access::new(settings, settings.are_local())?;
-        settings.certificate.iter().try_for_each(|it| certificate::open(it, HTTP_1).map(drop))
+        certificate::open(settings, HTTP_1).map(drop)
     }
 
     /// Like `start`, but hands each connection to another protocol.
@@ -116,17 +117,18 @@ impl Gateway {
             return Err(failed(io::Error::new(ErrorKind::PermissionDenied, why)));
         }
         let access = Access::new(settings, is_local)?;
-        let certificate = settings.certificate.as_ref().map(|it| certificate::open(it, alpn));
-        let certificate = certificate.transpose()?;
+        let certificate = certificate::open(settings, alpn)?;
         let listener = TcpListener::bind(settings.listen).map_err(failed)?;
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
         let scheme = if certificate.is_some() { "https" } else { "http" };
         let link = access.link(&format!("{scheme}://{address}/"));
-        info!(
-            "{name} at {scheme}://{address}/{}",
-            if access.is_open() { "" } else { ", with a token" }
-        );
+        let credential = match &settings.client_authorities {
+            Some(_) => ", with a client certificate or a token",
+            None if access.is_open() => "",
+            None => ", with a token",
+        };
+        info!("{name} at {scheme}://{address}/{credential}");
         if !is_local && certificate.is_none() {
             warn!(
                 "{name} at {address} is not encrypted: others may read the token on its way; a certificate or a \

@@ -1,4 +1,4 @@
-//! Access control by token, host and origin.
+//! Access control by token, certificate, host and origin.
 
 use std::io::{self, Error, ErrorKind};
 use std::net::IpAddr;
@@ -14,6 +14,7 @@ use coracle::Key;
 use coracle_server::Keyring;
 use subtle::ConstantTimeEq as _;
 
+use super::client_certificate::Certified;
 use super::files::{Reload, Watched, named, read_bounded};
 use super::settings::{Settings, Tokens};
 use crate::reply::Problem;
@@ -25,6 +26,7 @@ pub struct Access {
     /// rebinding.
     is_local: bool,
     hosts: Vec<String>,
+    takes_certificates: bool,
 }
 
 enum Source {
@@ -61,12 +63,13 @@ impl Access {
             }
             Tokens::Keys(keys) => Source::Keys(keys.clone()),
         };
-        Ok(Self { tokens, is_local, hosts: settings.hosts.clone() })
+        let takes_certificates = settings.client_authorities.is_some();
+        Ok(Self { tokens, is_local, hosts: settings.hosts.clone(), takes_certificates })
     }
 
-    /// Whether no token is needed.
+    /// Whether neither a token nor a certificate is needed.
     pub const fn is_open(&self) -> bool {
-        matches!(self.tokens, Source::Open)
+        matches!(self.tokens, Source::Open) && !self.takes_certificates
     }
 
     /// Appends a token to a URL as its fragment, which the live page reads and browsers never send.
@@ -95,7 +98,8 @@ impl Access {
             return None;
         }
         let given = request.headers().get(header::AUTHORIZATION);
-        match given.and_then(bearer).and_then(|given| self.role(given)) {
+        let certified = request.extensions().get::<Certified>().map(|_| Role::Client);
+        match given.and_then(bearer).and_then(|given| self.role(given)).max(certified) {
             Some(Role::Client) if request.uri().path() == "/v1/backup" => {
                 return refused(
                     "this needs an operator's token: that of `coracle key http-operator`, or a line \
@@ -107,6 +111,8 @@ impl Access {
         }
         let (why, challenge) = if given.is_some() {
             ("the token is not valid here", "Bearer realm=\"coracle\", error=\"invalid_token\"")
+        } else if self.takes_certificates {
+            ("a client certificate or a token is needed", "Bearer realm=\"coracle\"")
         } else {
             ("a token is needed: Authorization: Bearer TOKEN", "Bearer realm=\"coracle\"")
         };

@@ -2,7 +2,7 @@
 
 use std::io::{self, Error, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use coracle_server::Staleness;
@@ -11,42 +11,77 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::server::{ClientHello, ResolvesServerCert};
-use tokio_rustls::rustls::sign::CertifiedKey;
-use tokio_rustls::rustls::{self, ServerConfig};
+use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
+use tokio_rustls::rustls::{self, RootCertStore, ServerConfig};
 use x509_cert::der::Decode as _;
 
+use super::client_certificate::Expiries;
 use super::files::{Watched, named, read_bounded, watch};
-use super::settings::Certificate;
+use super::settings::Settings;
 
 /// The TLS acceptor and its certificate.
 pub struct Encryption {
-    pub acceptor: TlsAcceptor,
     pub files: Arc<Watched<Identity>>,
+    pub clients: Arc<Expiries>,
+    alpn: Vec<Vec<u8>>,
+    /// With the content that it was made from.
+    acceptor: Mutex<Option<(Arc<Identity>, TlsAcceptor)>>,
 }
 
 impl Encryption {
+    /// The acceptor for the present files, and their content. Sessions do not resume across a reload,
+    /// which may have removed their authority.
+    ///
+    /// # Errors
+    /// If the TLS library supports no protocol version.
+    pub fn acceptor(&self) -> Result<(Arc<Identity>, TlsAcceptor), rustls::Error> {
+        let mut last = self.acceptor.lock().unwrap_or_else(PoisonError::into_inner);
+        let identity = self.files.value();
+        if let Some(last) = last.as_ref().filter(|(from, _)| Arc::ptr_eq(from, &identity)) {
+            return Ok(last.clone());
+        }
+        let mut settings = ServerConfig::builder_with_provider(Arc::new(provider()))
+            .with_safe_default_protocol_versions()?
+            .with_client_cert_verifier(Arc::clone(&identity.verifier))
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&identity.key))));
+        settings.alpn_protocols.clone_from(&self.alpn);
+        Ok(last.insert((identity, Arc::new(settings).into())).clone())
+    }
+
+    /// When the first certificate expires: this node's, an authority's or a connected client's.
+    pub fn expiry(&self) -> Option<Expiry> {
+        first_expiry(&self.files, &self.clients)
+    }
+
     /// Reloads the files when they change, and keeps their state in the node's status.
     pub fn watch(
         &self,
         interval: Duration,
         staleness: Option<Staleness>,
     ) -> impl Future<Output = ()> + use<> {
-        let files = Arc::clone(&self.files);
+        let (files, clients) = (Arc::clone(&self.files), Arc::clone(&self.clients));
         let report = move |staleness: &Staleness, is_stale| {
             staleness.set_certificate(is_stale);
             // Zero stands for unknown.
-            staleness.set_certificate_expiry(files.value().expiry.map_or(0, |Expiry(end)| end));
+            let expiry = first_expiry(&files, &clients);
+            staleness.set_certificate_expiry(expiry.map_or(0, |Expiry(end)| end));
         };
         staleness.iter().for_each(|staleness| report(staleness, false));
         watch(Arc::clone(&self.files) as _, interval, staleness, report)
     }
 }
 
-/// The content of the certificate and key files.
+fn first_expiry(files: &Watched<Identity>, clients: &Expiries) -> Option<Expiry> {
+    files.value().expiry.into_iter().chain(clients.first()).min()
+}
+
+/// The content of the files with the certificate, its key and the clients' authorities.
 #[derive(Debug)]
 pub struct Identity {
     key: Arc<CertifiedKey>,
+    pub verifier: Arc<dyn ClientCertVerifier>,
     pub expiry: Option<Expiry>,
 }
 
@@ -54,32 +89,27 @@ pub struct Identity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Expiry(pub u64);
 
-/// Reads a certificate and its key.
+/// Reads the certificate, its key and the authorities, if the settings name any.
 ///
 /// # Errors
-/// If a file cannot be read, or the key does not match the certificate.
-pub fn open(certificate: &Certificate, alpn: &[&str]) -> io::Result<Encryption> {
-    let paths = [certificate.chain.clone(), certificate.key.clone()];
-    let files = Arc::new(Watched::open(&paths, read)?);
-    let settings = ServerConfig::builder_with_provider(Arc::new(provider()));
-    let settings = settings.with_safe_default_protocol_versions().map_err(Error::other)?;
-    let latest = Arc::new(Latest(Arc::clone(&files)));
-    let mut settings = settings.with_no_client_auth().with_cert_resolver(latest);
-    settings.alpn_protocols = alpn.iter().map(|name| name.as_bytes().to_vec()).collect();
-    Ok(Encryption { acceptor: TlsAcceptor::from(Arc::new(settings)), files })
-}
-
-#[derive(Debug)]
-struct Latest(Arc<Watched<Identity>>);
-
-impl ResolvesServerCert for Latest {
-    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(&self.0.value().key))
-    }
+/// If a file cannot be read, the key does not match the certificate, or there are only authorities.
+pub fn open(settings: &Settings, alpn: &[&str]) -> io::Result<Option<Encryption>> {
+    let Some(certificate) = &settings.certificate else {
+        let lack = Error::new(ErrorKind::InvalidInput, "client certificates need TLS");
+        return settings.client_authorities.as_ref().map_or(Ok(None), |it| Err(named(it, &lack)));
+    };
+    let mut paths = vec![certificate.chain.clone(), certificate.key.clone()];
+    paths.extend(settings.client_authorities.clone());
+    Ok(Some(Encryption {
+        files: Arc::new(Watched::open(&paths, read)?),
+        clients: Arc::default(),
+        alpn: alpn.iter().map(|name| name.as_bytes().to_vec()).collect(),
+        acceptor: Mutex::default(),
+    }))
 }
 
 fn read(paths: &[PathBuf]) -> io::Result<Identity> {
-    let [chain, key] = paths else { return Err(ErrorKind::InvalidInput.into()) };
+    let [chain, key, authorities @ ..] = paths else { return Err(ErrorKind::InvalidInput.into()) };
     let certificates = read_chain(chain).map_err(|error| named(chain, &error))?;
     let secret = read_key(key).map_err(|error| named(key, &error))?;
     let key = CertifiedKey::from_der(certificates, secret, &provider()).map_err(|error| {
@@ -94,7 +124,24 @@ fn read(paths: &[PathBuf]) -> io::Result<Identity> {
         };
         named(path, &invalid(why))
     })?;
-    Ok(Identity { expiry: expiry(chain, &key.cert), key: Arc::new(key) })
+    let (verifier, end) = match authorities {
+        [path] => read_authorities(path).map_err(|error| named(path, &error))?,
+        _ => (WebPkiClientVerifier::no_client_auth(), None),
+    };
+    let expiry = expiry(chain, &key.cert).into_iter().chain(end).min();
+    Ok(Identity { expiry, verifier, key: Arc::new(key) })
+}
+
+fn read_authorities(path: &Path) -> io::Result<(Arc<dyn ClientCertVerifier>, Option<Expiry>)> {
+    let (certificates, mut roots) = (read_chain(path)?, RootCertStore::empty());
+    for certificate in &certificates {
+        let added = roots.add(certificate.clone());
+        added.map_err(|error| invalid(format!("it is no certificate: {error}")))?;
+    }
+    // Probes and clients with a token have no certificate.
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::new(provider()));
+    let verifier = verifier.allow_unauthenticated().build().map_err(Error::other)?;
+    Ok((verifier, expiry(path, &certificates)))
 }
 
 /// TLS may accept a certificate that this stricter parser does not, so that is only a warning.

@@ -1,7 +1,7 @@
 //! Serves one connection.
 
 use std::convert::Infallible;
-use std::future::{poll_fn, ready};
+use std::future::{pending, poll_fn, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,12 +11,13 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use log::debug;
+use log::{debug, error};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::select;
 use tokio::time::timeout;
 
+use super::client_certificate::{Certified, ClientCertificate};
 use super::frontend::Frontend;
 use super::protocol::Peer;
 use super::settings::MAX_HEAD_BYTES;
@@ -27,24 +28,49 @@ use crate::routes::events;
 
 /// Serves requests until the connection closes or is evicted.
 pub async fn serve(stream: TcpStream, claim: SlotGuard, frontend: Arc<Frontend>) {
+    let served = async {
+        let Some((stream, client)) = encrypted(stream, &frontend).await else { return };
+        let exchange = exchange(stream, client.as_ref().map(|_| Certified), &claim.slot, &frontend);
+        let lapsed = async {
+            match client.zip(frontend.certificate.as_ref()) {
+                Some((client, encryption)) => {
+                    client.lapsed(encryption, frontend.limits.reload).await;
+                }
+                None => pending().await,
+            }
+        };
+        select! {
+            () = exchange => {}
+            () = lapsed => {}
+        }
+    };
     select! {
-        () = exchange(stream, &claim.slot, &frontend) => {}
+        () = served => {}
         () = claim.slot.evicted() => {}
     }
 }
 
-async fn exchange(stream: TcpStream, slot: &Arc<Slot>, frontend: &Arc<Frontend>) {
-    let Some(stream) = encrypted(stream, frontend).await else { return };
+async fn exchange(
+    stream: Box<dyn Stream>,
+    certified: Option<Certified>,
+    slot: &Arc<Slot>,
+    frontend: &Arc<Frontend>,
+) {
     let mut stream = WriteTimeout::new(stream, Arc::clone(frontend));
     if let Some(protocol) = frontend.protocol.clone() {
-        let peer = Peer::new(Arc::clone(frontend), Arc::clone(slot));
+        let peer = Peer::new(Arc::clone(frontend), Arc::clone(slot), certified.is_some());
         stream.report_to(Arc::clone(&peer.parts.holdings));
         return select! {
             () = protocol.serve(Box::new(stream), Arc::clone(&peer)) => {}
             () = peer.starves_others() => debug!("closing a connection that does not read its responses"),
         };
     }
-    let service = service_fn(|request| frontend.answer(request, slot).map(Ok::<_, Infallible>));
+    let service = service_fn(|mut request: Request<Incoming>| {
+        if let Some(certified) = certified {
+            request.extensions_mut().insert(certified);
+        }
+        frontend.answer(request, slot).map(Ok::<_, Infallible>)
+    });
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(frontend.limits.head)
@@ -68,16 +94,22 @@ async fn exchange(stream: TcpStream, slot: &Arc<Slot>, frontend: &Arc<Frontend>)
 }
 
 /// Performs the TLS handshake, if there is a certificate.
-async fn encrypted(stream: TcpStream, frontend: &Frontend) -> Option<Box<dyn Stream>> {
-    let Some(encryption) = &frontend.certificate else { return Some(Box::new(stream)) };
+async fn encrypted(
+    stream: TcpStream,
+    frontend: &Frontend,
+) -> Option<(Box<dyn Stream>, Option<ClientCertificate>)> {
+    let Some(encryption) = &frontend.certificate else { return Some((Box::new(stream), None)) };
     let mut first = [0];
     timeout(HANDSHAKE, stream.peek(&mut first)).await.ok()?.ok()?;
     if first != [TLS_HANDSHAKE] {
         refuse(stream, PLAIN).await;
         return None;
     }
-    let stream = timeout(HANDSHAKE, encryption.acceptor.accept(stream)).await.ok()?.ok()?;
-    Some(Box::new(stream))
+    let (identity, acceptor) = encryption.acceptor().inspect_err(|it| error!("TLS: {it}")).ok()?;
+    let accepted = timeout(HANDSHAKE, acceptor.accept(stream)).await.ok()?;
+    let stream = accepted.inspect_err(|it| debug!("a TLS handshake fails: {it}")).ok()?;
+    let chain = stream.get_ref().1.peer_certificates().map(<[_]>::to_vec);
+    Some((Box::new(stream), chain.map(|chain| ClientCertificate { chain, identity })))
 }
 
 /// Tells a client that there are too many connections. It reads the request first, because an

@@ -80,7 +80,7 @@ impl Frontend {
 
     async fn routed(&self, request: Request<Incoming>) -> Response<Body> {
         let (mut parts, body) = request.into_parts();
-        if let Some(expiry) = self.certificate.as_ref().and_then(|it| it.files.value().expiry) {
+        if let Some(expiry) = self.certificate.as_ref().and_then(Encryption::expiry) {
             parts.extensions.insert(expiry);
         }
         if parts.method == Method::POST {

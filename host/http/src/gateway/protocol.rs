@@ -35,6 +35,7 @@ pub struct Peer {
     frontend: Arc<Frontend>,
     slot: Arc<Slot>,
     requests: AtomicUsize,
+    is_certified: bool,
     pub(super) parts: Parts,
 }
 
@@ -42,9 +43,9 @@ pub struct Peer {
 pub struct Busy(Arc<Peer>);
 
 impl Peer {
-    pub(super) fn new(frontend: Arc<Frontend>, slot: Arc<Slot>) -> Arc<Self> {
+    pub(super) fn new(frontend: Arc<Frontend>, slot: Arc<Slot>, is_certified: bool) -> Arc<Self> {
         let parts = frontend.bodies.parts();
-        Arc::new(Self { frontend, slot, requests: AtomicUsize::new(0), parts })
+        Arc::new(Self { frontend, slot, requests: AtomicUsize::new(0), is_certified, parts })
     }
 
     /// Waits until the client stalls on memory that another needs. HTTP/2's flow control lets it do
@@ -58,10 +59,10 @@ impl Peer {
         }
     }
 
-    /// Whether requests need a token.
+    /// Whether requests need a token. They do not if the client has shown a valid certificate.
     #[must_use]
     pub fn needs_token(&self) -> bool {
-        !self.frontend.access.is_open()
+        !self.is_certified && !self.frontend.access.is_open()
     }
 
     /// Whether a token is valid.

@@ -19,6 +19,9 @@ pub struct Settings {
     pub hosts: Vec<String>,
     /// The TLS certificate. If there is one, only HTTPS is served.
     pub certificate: Option<Certificate>,
+    /// A file with certificate authorities, which needs `certificate`. A client with a certificate
+    /// from one of them needs no token, and all others do. The file is reloaded when it changes.
+    pub client_authorities: Option<PathBuf>,
     /// The maximum number of connections.
     pub connections: usize,
     /// Where to report a token file or a certificate that has changed and cannot be loaded.
@@ -36,6 +39,7 @@ impl Settings {
             tokens: Tokens::None,
             hosts: Vec::new(),
             certificate: None,
+            client_authorities: None,
             connections: MAX_CONNECTIONS,
             staleness: None,
             allow_readable_secrets: false,
@@ -47,10 +51,13 @@ impl Settings {
         self.listen.ip().to_canonical().is_loopback()
     }
 
-    /// Whether other machines could connect without a token. Such a gateway refuses to start.
+    /// Whether other machines could connect without a token or a certificate. Such a gateway
+    /// refuses to start.
     #[must_use]
     pub fn lack_a_token(&self) -> bool {
-        !self.are_local() && matches!(self.tokens, Tokens::None)
+        !self.are_local()
+            && matches!(self.tokens, Tokens::None)
+            && self.client_authorities.is_none()
     }
 }
 

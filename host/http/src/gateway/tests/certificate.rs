@@ -14,7 +14,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use super::{HELLO, PATIENT, SHORT, ask, connect, expect, local, start};
-use crate::gateway::certificate::{Expiry, open, provider};
+use crate::gateway::certificate::{Encryption, Expiry, provider};
 use crate::gateway::files::Reload as _;
 use crate::gateway::settings::Certificate;
 
@@ -50,6 +50,12 @@ fn made() -> (String, String, CertificateDer<'static>) {
     let CertifiedKey { cert, signing_key } =
         generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     (cert.pem(), KeyPair::serialize_pem(&signing_key), cert.der().clone())
+}
+
+fn open(certificate: &Certificate, alpn: &[&str]) -> std::io::Result<Encryption> {
+    let mut settings = local();
+    settings.certificate = Some(certificate.clone());
+    crate::gateway::certificate::open(&settings, alpn).map(Option::unwrap)
 }
 
 /// The response to a client that trusts only this certificate.
@@ -169,4 +175,15 @@ fn a_chain_expires_with_its_first_certificate_and_a_renewal_is_noticed() {
     fs::write(&files.certificate.chain, until(2060)).unwrap();
     assert_eq!([watched.reload(), watched.reload()], [false; 2]);
     assert_eq!(watched.value().expiry, Some(Expiry(2_840_140_800)));
+}
+
+#[test]
+fn authorities_need_tls_and_a_usable_file() {
+    let (files, mut settings) = (Files::new(), local());
+    files.renew();
+    settings.client_authorities = Some(files.certificate.key.clone());
+    let refusal = |settings: &_| crate::Gateway::check(settings).unwrap_err().to_string();
+    assert!(refusal(&settings).ends_with("key.pem: client certificates need TLS"));
+    settings.certificate = Some(files.certificate.clone());
+    assert!(refusal(&settings).contains("key.pem: it has no certificate in it"));
 }
