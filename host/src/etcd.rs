@@ -31,12 +31,23 @@ pub struct EtcdArguments {
     /// Interval of progress notifications, for watches that ask for them [default: 1m]
     #[arg(long, value_name = "DURATION", requires = "etcd", value_parser = parse_interval)]
     etcd_progress: Option<Duration>,
+    /// Take values of up to 1.5MiB, and raise the cluster to level 4 at once. Use it on all servers
+    ///
+    /// Without it, the first key above 512 bytes or value above 1MiB raises the level, and a request
+    /// must fit --command-bytes.
+    #[arg(long, requires = "etcd")]
+    etcd_large: bool,
 }
 
 impl EtcdArguments {
     /// Whether `--etcd` was given.
     pub const fn are_given(&self) -> bool {
         self.etcd.is_some()
+    }
+
+    /// The size of commands that these options need.
+    pub const fn command_bytes(&self) -> usize {
+        if self.etcd_large { coracle_etcd::COMMAND_BYTES } else { 0 }
     }
 
     /// Checks the address and the files that the API needs, without binding the port.
@@ -58,7 +69,9 @@ pub fn start(
     roster: &Roster,
     timing: Timing,
 ) -> io::Result<Option<Gateway>> {
-    let EtcdArguments { etcd: Some(address), etcd_url, etcd_progress } = &arguments.etcd else {
+    let EtcdArguments { etcd: Some(address), etcd_url, etcd_progress, etcd_large } =
+        &arguments.etcd
+    else {
         return Ok(None);
     };
     let staleness = Some(steps.staleness().clone());
@@ -82,6 +95,7 @@ pub fn start(
     }
     let mut options = Options::new(url, Duration::from_micros(timing.election_max.0));
     options.progress_interval = etcd_progress.unwrap_or(options.progress_interval);
+    options.raises_level = *etcd_large;
     let gateway = coracle_etcd::start(&settings, steps.handle(), options).map_err(|error| {
         io::Error::new(error.kind(), format!("cannot serve etcd's API: {error}"))
     })?;

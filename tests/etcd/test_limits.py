@@ -5,7 +5,7 @@ from itertools import islice
 import grpc
 import pytest
 from aetcd import rpc
-from cluster import PATIENCE, Refused, encode, prefix
+from cluster import PATIENCE, Refused, encode, prefix, until
 
 MIB = 1 << 20
 
@@ -19,13 +19,43 @@ def test_a_transaction_has_128_operations(servers):
     assert servers[1].call("kv/range", **prefix("many/"))["count"] == "128"
 
 
-def test_a_key_has_512_bytes_and_a_value_1_mib(servers):
-    key, value = "k" * 512, "v" * MIB
-    servers[0].put(key, value)
+def test_a_key_has_4_kib_and_a_value_one_and_a_half_mib(cluster):
+    one, two = cluster.form("--etcd-large")
+    until(lambda: cluster.level(1) == 4)
+    key, value = "k" * 4096, "v" * (3 * MIB // 2)
+    for server, other in (one, two), (two, one):
+        server.put(key, value := value.swapcase())
+        assert other.get(key) == value
     for too_large in (key + "k", ""), (key, value + "v"):
         with pytest.raises(Refused, match="request is too large"):
-            servers[0].put(*too_large)
-    assert servers[1].get(key) == value
+            one.put(*too_large)
+    for node in 1, 2:
+        with cluster.killed(node):
+            pass
+    assert until(lambda: two.get(key)) == value
+
+
+@pytest.mark.parametrize("need", ["key", "value", "lease"])
+def test_level_4_is_reached_by_the_first_request_that_needs_it(cluster, need):
+    one, two = cluster.form()
+    one.put("k" * 512, "v" * MIB)
+    assert cluster.level(1) == 3
+    if need == "key":
+        one.put("k" * 513)
+    elif need == "value":
+        one.put("k", "v" * (MIB + 1))
+        with pytest.raises(Refused, match="--etcd-large"):
+            one.put("k", "v" * (3 * MIB // 2))
+    else:
+        assert one.call("lease/grant", ID=-7, TTL=600)["ID"] == "-7"
+        two.call("kv/put", key=encode("k"), lease=-7)
+        assert one.call("kv/range", key=encode("k"))["kvs"][0]["lease"] == "-7"
+        assert two.call("lease/keepalive", ID=-7)["result"]["TTL"] == "600"
+        one.call("lease/revoke", ID=-7)
+        assert two.get("k") is None
+        with pytest.raises(Refused, match="reserved"):
+            one.call("lease/grant", ID=-(2**63), TTL=600)
+    until(lambda: cluster.level(1) == 4)
 
 
 def test_a_full_store_refuses_puts_until_keys_are_deleted(cluster):

@@ -63,6 +63,22 @@ impl EtcdApi {
         }
     }
 
+    /// Raises the cluster to level 4, and again if it forms anew.
+    pub async fn keep_level_4(self: Arc<Self>) {
+        let mut has_warned = false;
+        while self.handle.is_running() {
+            let pause = match self.raise().await {
+                Err(error) if error.code == Code::Unavailable => RETRY_INTERVAL,
+                Err(error) if !std::mem::replace(&mut has_warned, true) => {
+                    warn!("{}", error.text);
+                    CHECK_INTERVAL
+                }
+                _ => CHECK_INTERVAL,
+            };
+            sleep(pause).await;
+        }
+    }
+
     async fn store_url(&self) -> Result<()> {
         let look = |node: &HostNode<Store>| {
             let id = node.raft().member().id;

@@ -231,7 +231,7 @@ fn respond(status: StatusCode, kind: &'static str, body: Body) -> Response<Body>
 
 const JSON: &str = "application/json";
 /// Enough for the longest command in base64.
-const MAX_BODY_BYTES: usize = 2 << 20;
+const MAX_BODY_BYTES: usize = 2304 << 10;
 /// Requests without a token must not use the memory for long bodies.
 const MAX_PUBLIC_BYTES: usize = 16 << 10;
 /// The calls that a connection can still make when it has all its streams open.

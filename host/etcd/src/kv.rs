@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coracle_machines::store::Response;
+use coracle_machines::store::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Response};
 use coracle_store::Store;
 use coracle_store::mvcc::{Command, Receipt, Step, View};
 
@@ -79,6 +79,13 @@ impl EtcdApi {
     }
 
     async fn run(&self, tag: u64, steps: Vec<Step<'_>>) -> Result<(Response, ResponseHeader)> {
+        let is_long = |step: &Step<'_>| {
+            matches!(step, Step::Put { key, value, .. }
+                if key.len() > MAX_KEY_BYTES || value.is_some_and(|it| it.len() > MAX_VALUE_BYTES))
+        };
+        if steps.iter().any(is_long) {
+            self.raise().await?;
+        }
         self.commit(Command::Run { tag, steps }.encode()).await
     }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use coracle_machines::store::{Answer, Response};
 use coracle_server::Submitted;
 use coracle_store::Store;
-use coracle_store::mvcc::{self, Command, MIN_SPAN};
+use coracle_store::mvcc::{self, Command, MIN_LEASE_ID, MIN_SPAN};
 
 use crate::error::{self, Error, Result};
 use crate::member::{EtcdApi, TIMEOUT, random};
@@ -21,7 +21,12 @@ impl EtcdApi {
         }
         let span = span_of(positive(request.ttl).unwrap_or(0).max(MIN_SPAN / 1000));
         let id = match request.id {
-            ..0 => return Err(Error::unsupported("a lease id must be positive, or 0 for any")),
+            ..MIN_LEASE_ID => {
+                let why =
+                    format!("coracle: lease ids below {MIN_LEASE_ID} are reserved: use another");
+                return Err(Error::invalid(why));
+            }
+            id @ MIN_LEASE_ID..0 => self.raise().await.map(|()| id)?,
             // Random, so that a later epoch does not reuse it, and exact in JavaScript.
             0 => (random()? >> 12).max(1).cast_signed(),
             id => id,

@@ -35,6 +35,9 @@ use coracle_store::Store;
 
 use member::EtcdApi;
 
+/// The [`command_bytes`](coracle_server::Server::command_bytes) that the longest key and value need.
+pub const COMMAND_BYTES: usize = coracle_store::mvcc::MAX_VALUE_BYTES + (64 << 10);
+
 /// What the API needs to know about its member.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -45,13 +48,20 @@ pub struct Options {
     pub election_timeout: Duration,
     /// The interval of progress notifications, for watches that ask for them. It must not be zero.
     pub progress_interval: Duration,
+    /// Whether to raise the cluster to level 4 now, rather than at the first request that needs it.
+    pub raises_level: bool,
 }
 
 impl Options {
     /// Creates options with these values, and progress notifications every minute.
     #[must_use]
     pub const fn new(url: String, election_timeout: Duration) -> Self {
-        Self { url, election_timeout, progress_interval: Duration::from_secs(60) }
+        Self {
+            url,
+            election_timeout,
+            progress_interval: Duration::from_secs(60),
+            raises_level: false,
+        }
     }
 }
 
@@ -70,6 +80,9 @@ pub fn start(settings: &Settings, member: Handle<Store>, options: Options) -> io
     gateway.spawn(batcher.run());
     gateway.spawn(Arc::clone(&member).track_leader());
     gateway.spawn(Arc::clone(&member).warn_of_space());
+    if member.options.raises_level {
+        gateway.spawn(Arc::clone(&member).keep_level_4());
+    }
     gateway.spawn(member.advertise());
     Ok(gateway)
 }

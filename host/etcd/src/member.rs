@@ -4,18 +4,18 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use coracle::Epoch;
-use coracle_machines::store::{MAX_VALUE_BYTES, Response};
+use coracle_machines::store::Response;
 use coracle_server::{Handle, HostNode, Submission, Submitted, View};
-use coracle_store::Store;
 use coracle_store::mvcc::Command;
+use coracle_store::{Refusal, Store};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::Code;
 
-use crate::Options;
 use crate::error::{self, Error, Result};
 use crate::messages::ResponseHeader;
 use crate::watch::Feed;
+use crate::{COMMAND_BYTES, Options};
 
 /// The state that all connections share.
 pub struct EtcdApi {
@@ -91,6 +91,20 @@ impl EtcdApi {
         Err(error::NO_LEADER)
     }
 
+    /// Raises the cluster to level 4, unless this member knows that it is there.
+    pub async fn raise(&self) -> Result<()> {
+        if self.look(|node| node.machine().has_level_4()).await?.0 {
+            return Ok(());
+        }
+        match self.handle.submit(Submission::new(Command::Raise.encode()).within(TIMEOUT)).await? {
+            Submitted::Applied { response: Response::Done, .. } => Ok(()),
+            Submitted::Applied { response: Response::Refused(Refusal::Malformed), .. }
+            | Submitted::NotUnderstood => Err(Error::new(Code::FailedPrecondition, NO_LEVEL_4)),
+            Submitted::Unknown { failure, .. } => Err(failure.into()),
+            _ => Err(error::TIMED_OUT),
+        }
+    }
+
     /// Commits an encoded command. A refusal by the store is an error.
     pub async fn commit(&self, command: Vec<u8>) -> Result<(Response, ResponseHeader)> {
         let bytes = command.len();
@@ -99,10 +113,10 @@ impl EtcdApi {
             Submitted::Applied { epoch, entry, response } => {
                 Ok((response, self.header(epoch, entry.index.0)))
             }
-            Submitted::TooLong { .. } if bytes > MAX_VALUE_BYTES => Err(error::TOO_LARGE),
+            Submitted::TooLong { .. } if bytes > COMMAND_BYTES => Err(error::TOO_LARGE),
             Submitted::TooLong { limit } => Err(Error::invalid(format!(
                 "coracle: the request has {bytes} bytes, and the cluster takes {limit}: see \
-                 --command-bytes and `coracle status`"
+                 --etcd-large and `coracle status`"
             ))),
             Submitted::NotUnderstood => Err(Error::new(Code::FailedPrecondition, NOT_CAPABLE)),
             Submitted::Unknown { failure, .. } => Err(failure.into()),
@@ -134,3 +148,5 @@ pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 const NOT_CAPABLE: &str = "coracle: etcd's API needs this version on all servers (`coracle status` \
     names one that lacks it), no board as a full member, and a store of at least 4,096 keys or 1 MiB";
+const NO_LEVEL_4: &str = "coracle: keys above 512 bytes, values above 1 MiB and negative lease ids \
+    need level 4, and a server has not confirmed it: see `coracle status`";

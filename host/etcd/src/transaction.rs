@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use coracle_machines::store::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
-use coracle_store::mvcc::{self, KeyRange, Outcome, Step, Target, View};
+use coracle_store::mvcc::{
+    self, KeyRange, MAX_KEY_BYTES, MAX_VALUE_BYTES, Outcome, Step, Target, View,
+};
 
 use crate::error::{self, Error, Result};
 use crate::messages::{

@@ -94,7 +94,7 @@ impl Store {
         Self {
             init,
             wanted: capacity,
-            era: Era::new(3, Ticks(1000)),
+            era: Era::new(4, Ticks(1000)),
             function: Affine::new(),
             records: Records::default(),
             uploads: Uploads::default(),
@@ -333,7 +333,7 @@ impl StateMachine for Store {
     }
 
     fn level_of(command: &Command<'_>) -> Option<u8> {
-        command.level()
+        if matches!(command, Command::Mvcc(mvcc::RAISE)) { Some(4) } else { command.level() }
     }
 
     fn admits(&mut self, command: &Command<'_>) -> bool {

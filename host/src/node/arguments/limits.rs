@@ -22,7 +22,7 @@ pub struct LimitArguments {
     window: usize,
     /// Maximum size of a command or an answer, up to 64MiB. For commands the leader's setting applies
     #[arg(long, value_name = "BYTES", default_value = "1088KiB", value_parser = parse_command_size)]
-    command_bytes: usize,
+    pub command_bytes: usize,
     /// Maximum snapshot datagrams per heartbeat [default: 256; 1280 for wan, 2560 for quiet]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     snapshot_chunks: Option<u16>,

@@ -209,10 +209,7 @@ impl Store {
 
     pub(super) fn check_lengths(&self, key: &[u8], value: usize) -> Result<(), Refusal> {
         let limits = if self.has_versions() { &limits::SECOND } else { &limits::FIRST };
-        if key.len() > limits.key {
-            return Err(Refusal::KeyTooLong);
-        }
-        if value > limits.value { Err(Refusal::ValueTooLong) } else { Ok(()) }
+        limits.check(key, value)
     }
 
     /// The expiry of a key that is set now.

@@ -5,7 +5,10 @@ use core::fmt;
 use coracle_machines::store::MAX_KEY_BYTES;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// An owned key for queries, of at most 512 bytes.
+use super::mvcc;
+
+/// An owned key for queries, of at most 512 bytes. A decoded one may be as long as any stored key, so
+/// that a listing can continue after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(Box<[u8]>);
 
@@ -41,10 +44,11 @@ impl de::Visitor<'_> for Visitor {
     type Value = Key;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a key of at most {MAX_KEY_BYTES} bytes")
+        write!(f, "a key of at most {} bytes", mvcc::MAX_KEY_BYTES)
     }
 
     fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<Key, E> {
-        Key::new(bytes).ok_or_else(|| E::invalid_length(bytes.len(), &self))
+        let key = (bytes.len() <= mvcc::MAX_KEY_BYTES).then(|| Key(Box::from(bytes)));
+        key.ok_or_else(|| E::invalid_length(bytes.len(), &self))
     }
 }

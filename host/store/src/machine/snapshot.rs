@@ -2,7 +2,8 @@
 //! is level 2 with each lease's limit, or zero, after its span. Format 4 is level 3 after an
 //! [`mvcc`](super::mvcc) command: it adds the last compaction and removal before the keys, and each
 //! key's creation and count after its header. A lease from such a command ends with the index of its
-//! grant. Integers are little-endian and of fixed width.
+//! grant. Level 4 has format 4 too, with longer keys and values.
+//! Integers are little-endian and of fixed width.
 
 use std::{iter, sync::Arc};
 
@@ -192,7 +193,8 @@ fn read_second<K: Source>(
         let (created, count) = if is_tracking { take_pair(source)? } else { (version, 1) };
         check(version > 0 && count > 0 && (!is_tracking || (origin..=version).contains(&created)))?;
         let header = Header { key_bytes, value_bytes, version, end, created, count };
-        read_record(source, &mut records, header, &limits::SECOND)?;
+        let limits = if is_tracking { &limits::FOURTH } else { &limits::SECOND };
+        read_record(source, &mut records, header, limits)?;
     }
     read_leases(source, &mut records, has_level_3)?;
     let uploads = read_uploads(source)?;

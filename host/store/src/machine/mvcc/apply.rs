@@ -6,11 +6,13 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use coracle_machines::Refusal;
 use coracle_machines::store::{Life, Response};
 
-use super::command::{Command, KeyRange, MIN_SPAN, Step, granted};
+use super::command::{Command, KeyRange, MIN_LEASE_ID, MIN_SPAN, Step, granted};
 use super::view::{Item, Outcome, Receipt};
 use crate::Store;
 use crate::machine::changes::{Effect, deletable};
+use crate::machine::limits;
 use crate::machine::map::Bytes;
+use crate::machine::records::record_bytes;
 
 /// The replicated state that these commands add.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +28,12 @@ pub(in crate::machine) struct Tracking {
 pub(in crate::machine) struct Receipts(Mutex<HashMap<u64, Weak<OnceLock<Vec<Outcome>>>>>);
 
 impl Store {
+    /// Whether the cluster has reached level 4.
+    #[must_use]
+    pub fn has_level_4(&self) -> bool {
+        self.now().level >= 4
+    }
+
     /// Fills `receipt` when this store applies the transaction with this tag, which should be random.
     /// It stays empty if the store receives a snapshot instead.
     pub fn expect(&self, tag: u64, receipt: &Receipt) {
@@ -40,11 +48,18 @@ impl Store {
         let Ok((command, [])) = postcard::take_from_bytes(body) else {
             return Err(Refusal::Malformed);
         };
-        let now = self.moment.index.0;
+        let (now, has_level_4) = (self.moment.index.0, self.has_level_4());
+        if command == Command::Raise && !has_level_4 {
+            // Members without that level cannot decode it, and change nothing.
+            return Err(Refusal::Malformed);
+        }
+        let lowest_id = if has_level_4 { MIN_LEASE_ID } else { 1 };
         let tracking = self.tracking.get_or_insert(Tracking { floor: 0, last_removal: now });
         match command {
             Command::Run { tag, steps } => return self.run(tag, &steps),
-            Command::Grant { id: ..=0, .. } => return Err(Refusal::Malformed),
+            Command::Grant { id, .. } if id == 0 || id < lowest_id => {
+                return Err(Refusal::Malformed);
+            }
             Command::Grant { span: ..MIN_SPAN, .. } => return Err(Refusal::SpanTooShort),
             Command::Grant { id, .. } if self.records.leases().contains_key(&granted(id)) => {
                 return Err(Refusal::LeaseExists);
@@ -55,6 +70,7 @@ impl Store {
                 return Err(Refusal::Compacted);
             }
             Command::Compact(revision) => tracking.floor = revision,
+            Command::Raise => {}
         }
         Ok(Response::Done)
     }
@@ -112,9 +128,27 @@ impl Store {
             Some(id) => self.end_of(key, Life::Lease(granted(id)))?,
             None => present()?.end,
         };
-        self.check_lengths(key, value.len())?;
+        if self.has_level_4() {
+            limits::FOURTH.check(key, value.len())?;
+            self.check_reserve(key, value.len())?;
+        } else {
+            self.check_lengths(key, value.len())?;
+        }
         self.check_room(key, value.len())?;
         Ok(self.put(key, value, end))
+    }
+
+    /// Leaves the last bytes to keys that grow a little. Kubernetes renews its leases by writing
+    /// them, and could otherwise lose the controllers that would free some space.
+    fn check_reserve(&self, key: &[u8], value: usize) -> Result<(), Refusal> {
+        let most = self.capacity.bytes - self.capacity.bytes / RESERVE_DIVISOR;
+        let all = self.records.bytes() + record_bytes(key.len(), value);
+        let may_replace = |old: usize| {
+            value <= old + SMALL_GROWTH_BYTES || all - record_bytes(key.len(), old) <= most
+        };
+        let fits =
+            all <= most || self.records.get(key).is_some_and(|it| may_replace(it.value.len()));
+        if fits { Ok(()) } else { Err(Refusal::OutOfSpace) }
     }
 
     fn outcome(&self, step: &Step<'_>, holds: bool, effects: &[Effect]) -> Option<Outcome> {
@@ -129,3 +163,7 @@ impl Store {
         }
     }
 }
+
+/// The reserve is this part of the capacity.
+const RESERVE_DIVISOR: u64 = 128;
+const SMALL_GROWTH_BYTES: usize = 1024;

@@ -10,7 +10,17 @@ use crate::client::encode;
 /// The shortest lease that [`Command::Grant`] accepts, in milliseconds.
 pub const MIN_SPAN: u64 = 2000;
 
-/// A command on ranges and revisions. Lease ids are positive.
+/// The longest key that [`Step::Put`] accepts at level 4.
+pub const MAX_KEY_BYTES: usize = 4 << 10;
+
+/// The longest value that [`Step::Put`] accepts at level 4.
+pub const MAX_VALUE_BYTES: usize = 3 << 19;
+
+/// The lowest id that [`Command::Grant`] accepts at level 4. Lower ones stand for the leases that
+/// are named after their entry.
+pub const MIN_LEASE_ID: i64 = i64::MIN + (1 << 54);
+
+/// A command on ranges and revisions. Lease ids are not zero, and below level 4 positive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Command<'a> {
@@ -31,6 +41,9 @@ pub enum Command<'a> {
     },
     /// Makes all revisions before this one unavailable; answered by `Done`.
     Compact(u64),
+    /// Raises the cluster to level 4; answered by `Done`. A leader that lacks that level commits it
+    /// all the same, and then every member refuses it as malformed.
+    Raise,
 }
 
 /// One step of a transaction. Branches are forward jumps, so nesting needs no recursion.
@@ -166,20 +179,22 @@ pub fn encode_time_left(id: i64) -> Vec<u8> {
     encode(&Query::<&[u8]>::TimeLeft(granted(id)))
 }
 
-/// The store's id of a lease from [`Command::Grant`]. The top bit sets it apart from leases that
-/// are named after their entry. An id that is not positive matches no lease.
+/// The store's id of a lease from [`Command::Grant`]. It lies above every index, which sets it
+/// apart from leases that are named after their entry. An id that is too low matches no lease.
 pub(super) const fn granted(id: i64) -> LeaseId {
-    LeaseId(GRANTED | if id > 0 { id.unsigned_abs() } else { 0 })
+    LeaseId(GRANTED ^ if id >= MIN_LEASE_ID { id.cast_unsigned() } else { 0 })
 }
 
 /// Whether a lease comes from [`Command::Grant`].
 pub(in crate::machine) const fn is_granted(lease: LeaseId) -> bool {
-    lease.0 & GRANTED != 0
+    external(lease) >= MIN_LEASE_ID
 }
 
-/// The inverse of [`granted`]. Other leases come out negative.
+/// The inverse of [`granted`]. Other leases come out below [`MIN_LEASE_ID`].
 pub(super) const fn external(lease: LeaseId) -> i64 {
     (lease.0 ^ GRANTED).cast_signed()
 }
 
 const GRANTED: u64 = 1 << 63;
+/// The encoding of [`Command::Raise`].
+pub(in crate::machine) const RAISE: &[u8] = &[3];

@@ -15,8 +15,18 @@ fn new() -> Store {
 /// Applies an encoded command as the next entry, one millisecond later.
 fn apply(store: &mut Store, command: &[u8]) -> Response {
     let index = store.version() + 1;
-    store.advance(Moment { index: Index(index), time: Time(index), level: 3 });
+    let level = store.now().level.max(3);
+    store.advance(Moment { index: Index(index), time: Time(index), level });
     store.apply(postcard::from_bytes(command).unwrap())
+}
+
+/// Applies `Raise` as the entry of a leader that has level 4.
+fn raise(store: &mut Store) {
+    let (encoded, index) = (Command::Raise.encode(), store.version() + 1);
+    let command = postcard::from_bytes(&encoded).unwrap();
+    assert_eq!(Store::level_of(&command), Some(4));
+    store.advance(Moment { index: Index(index), time: Time(index), level: 4 });
+    assert_eq!(store.apply(command), Response::Done);
 }
 
 fn run(store: &mut Store, steps: Vec<Step<'_>>) -> Result<Vec<Outcome>, Refusal> {
@@ -293,4 +303,44 @@ fn hidden_keys_are_out_of_reach_and_small_stores_refuse_everything() {
     let mut small = Store::new(Number::ZERO, Capacity { keys: 64, bytes: 4096 });
     assert!(store.admits(&store::Command::Mvcc(&[])) && !small.admits(&store::Command::Mvcc(&[])));
     assert!(small.admits(&store::Command::Confirm { leases: List::EMPTY }));
+}
+
+#[test]
+fn long_keys_long_values_and_negative_leases_need_level_4_and_survive_a_snapshot() {
+    let mut store = new();
+    let (key, value) = ("k".repeat(MAX_KEY_BYTES), "v".repeat(MAX_VALUE_BYTES));
+    let grant = |id| Command::Grant { id, span: MIN_SPAN }.encode();
+    let malformed = Response::Refused(Refusal::Malformed);
+    assert_eq!(apply(&mut store, &Command::Raise.encode()), malformed);
+    assert_eq!(snapshot(&store)[0], 3, "an older member would have another state");
+    assert_eq!(apply(&mut store, &grant(-1)), malformed);
+    assert_eq!(run(&mut store, vec![put(&key[..513], "", 0)]).err(), Some(Refusal::KeyTooLong));
+    let refused = run(&mut store, vec![put("k", &value[..=1 << 20], 0)]);
+    assert_eq!(refused.err(), Some(Refusal::ValueTooLong));
+
+    raise(&mut store);
+    let responses =
+        [MIN_LEASE_ID, -1, 1, 0, MIN_LEASE_ID - 1].map(|id| apply(&mut store, &grant(id)));
+    assert_eq!(responses, [Response::Done, Response::Done, Response::Done, malformed, malformed]);
+    run(&mut store, vec![put(&key, &value, -1)]).unwrap();
+    let mut other = restored(&store);
+    assert_eq!((snapshot(&other), all(&other.view())[0].lease), (snapshot(&store), -1));
+    assert_eq!(other.granted_leases(), [MIN_LEASE_ID, -1, 1]);
+    assert_eq!(run(&mut other, vec![put(&(key + "k"), "", 0)]).err(), Some(Refusal::KeyTooLong));
+    let refused = run(&mut other, vec![put("k", &(value + "v"), 0)]);
+    assert_eq!(refused.err(), Some(Refusal::ValueTooLong));
+    assert_eq!((apply(&mut other, &encode_release(-1)), other.len()), (Response::Deleted(true), 0));
+}
+
+#[test]
+fn a_full_store_at_level_4_lets_keys_grow_a_little() {
+    let mut store = new();
+    raise(&mut store);
+    let capacity = Capacity { keys: 100, bytes: 256_000 };
+    apply(&mut store, &crate::client::encode(&store::Command::Limit(capacity)));
+    let mut write = |key, bytes| run(&mut store, vec![put(key, &"v".repeat(bytes), 0)]).err();
+    assert_eq!([write("l", 0), write("a", 253_990)], [None, None]);
+    assert_eq!([write("b", 0), write("l", 1025)], [Some(Refusal::OutOfSpace); 2]);
+    assert_eq!([write("l", 1024), write("l", 2000)], [None, None]);
+    assert_eq!(write("l", 2001), Some(Refusal::OutOfSpace));
 }

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 
-use super::command::{Compare, KeyRange, Step, Target, external, granted};
+use super::command::{Compare, KeyRange, MIN_LEASE_ID, Step, Target, external, granted};
 use crate::Store;
 use crate::machine::map::{Bytes, Map};
 use crate::machine::records::{End, Record};
@@ -29,7 +29,8 @@ pub struct Item {
     pub modified: u64,
     /// The number of times that it was set since its creation.
     pub count: u64,
-    /// Its lease: zero for none, and negative if [`Grant`](super::Command::Grant) did not create it.
+    /// Its lease: zero for none, and below [`MIN_LEASE_ID`] if [`Grant`](super::Command::Grant) did
+    /// not create it.
     pub lease: i64,
 }
 
@@ -60,7 +61,7 @@ impl Store {
     /// The ids of the leases from [`Grant`](super::Command::Grant).
     #[must_use]
     pub fn granted_leases(&self) -> Vec<i64> {
-        self.records.leases().range(granted(1)..).map(|(id, _)| external(*id)).collect()
+        self.records.leases().range(granted(MIN_LEASE_ID)..).map(|(id, _)| external(*id)).collect()
     }
 
     /// The duration in milliseconds and the keys of a lease from [`Grant`](super::Command::Grant).
