@@ -261,7 +261,8 @@ fn certificate_problem(status: &Status) -> Option<Problem> {
         Some(left) if left < 14 * DAY => (Warn, format!("expires in {} days", left / DAY)),
         Some(_) => return None,
     };
-    let remedy = "replace the files of --http-cert and --http-key; the node reloads them";
+    let remedy =
+        "renew --http-cert, --http-client-ca or the client's certificate that its log names";
     Some(Problem::new(severity, "certificate", format!(": its TLS certificate {when}"), remedy))
 }
 
