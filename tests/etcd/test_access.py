@@ -6,6 +6,7 @@ import ssl
 import subprocess
 
 import aetcd
+import grpc
 import pytest
 from cluster import PATIENCE, WITNESS, Refused, Server, encode
 
@@ -57,6 +58,16 @@ def test_a_library_watches_with_a_password(cluster, tokens):
             return (await anext(events)).kv.value
 
     assert asyncio.run(watch()) == b"v"
+
+
+def test_a_connection_has_1024_calls_without_a_token(cluster, tokens):
+    server, _ = cluster.form(*tokens, token=TOKEN)
+    with grpc.insecure_channel(f"{server.host}:{server.port}") as channel:
+        start = channel.unary_stream("/grpc.health.v1.Health/Watch")
+        streams = [start(b"", timeout=PATIENCE) for _ in range(1024)]
+        assert all(map(next, streams))
+        with pytest.raises(grpc.RpcError, match="1,024 calls without a token"):
+            next(start(b"", timeout=PATIENCE))
 
 
 def test_authenticating_without_need_says_so(servers):

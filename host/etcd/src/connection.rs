@@ -161,6 +161,8 @@ async fn route(call: Call, request: Request<Incoming>) -> Result<Body> {
     if !method.is_public() {
         authorize(&call.peer, request.headers())?;
     }
+    let is_anonymous = method.is_public() && call.peer.needs_token();
+    let anonymous = is_anonymous.then(|| call.quota.anonymous()).transpose()?;
     if call.needs_leader && *call.member.is_leaderless.borrow() {
         return Err(error::NO_LEADER);
     }
@@ -182,8 +184,8 @@ async fn route(call: Call, request: Request<Incoming>) -> Result<Body> {
         }
         Method::Streaming(method) => {
             let requests = if is_json { json::objects(body) } else { grpc::messages(body) };
-            // The stream owns a guard, so that its connection is never idle.
-            let guards = (call.peer.busy(), call.quota.stream()?);
+            // The stream owns a guard, so that its connection is never idle, unless anybody may open it.
+            let guards = (anonymous.ok_or_else(|| call.peer.busy()), call.quota.stream()?);
             let responses = call
                 .streaming(method, requests)
                 .inspect(move |_| {
