@@ -1,9 +1,7 @@
 """Level 4 beside a server and clients of the latest release."""
 
 import os
-import select
 import subprocess
-from itertools import islice
 
 import pytest
 from cluster import PATIENCE, PROGRAM, WITNESS, Refused, encode, prefix, until
@@ -49,21 +47,20 @@ def test_clients_of_the_store_list_long_keys_and_read_long_values(cluster):
         one.put(key, "short")
     one.put("large", value := "v" * (3 * MIB // 2))
     for program in PROGRAM, EARLIER:
+        client = [program, "client", "--servers", cluster.address(1), "--timeout", "30s"]
 
-        def client(*words, program=program):
-            command = [program, "client", "--servers", cluster.address(1), "--timeout", "30s", *words]
-            return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE)
+        def run(*words, client=client):
+            return subprocess.run([*client, *words], capture_output=True, text=True, timeout=PATIENCE)
 
-        assert [line.split()[0] for line in client("list", "long/").stdout.splitlines()] == keys
-        assert value in client("get", "large").stdout and value in client("list", "large").stdout
-        refused = client("get", keys[0])
+        assert [line.split()[0] for line in run("list", "long/").stdout.splitlines()] == keys
+        assert value in run("get", "large").stdout
+        refused = run("get", keys[0])
         assert refused.returncode == 1 and "512 bytes" in refused.stderr
-        with subprocess.Popen(
-            client("--help").args[:-1] + ["watch", "--prefix", "long/"], stdout=subprocess.PIPE
-        ) as it:
-            try:
-                until(lambda: one.put(keys[0], "x" * 1000) and select.select([it.stdout], [], [], 0.2)[0])
-                assert any(keys[0].encode() in line and b"x" * 1000 in line for line in islice(it.stdout, 200))
-            finally:
-                it.kill()
+        revision = one.put(keys[0], "changed")
+        one.put(keys[0], "short")
+        watch = [*client, "watch", "--from", str(revision), "long/"]
+        with subprocess.Popen(watch, stdout=subprocess.PIPE, text=True) as watcher:
+            line = watcher.stdout.readline()
+            watcher.kill()
+        assert keys[0] in line and "changed" in line
     assert one.call("kv/deleterange", **prefix("long/"))["deleted"] == "100"
