@@ -143,7 +143,9 @@ impl Holdings {
                 self.added.notified().await;
             }
             let before = self.progress.load(Ordering::Relaxed);
-            sleep(interval).await;
+            // In two parts, so that a stall of this process does not use up all of it.
+            sleep(interval / 2).await;
+            sleep(interval / 2).await;
             if self.progress.load(Ordering::Relaxed).wrapping_sub(before) < PROGRESS_BYTES {
                 return;
             }
