@@ -75,6 +75,7 @@ const LONG: &[(&str, &str)] = &[
     ("tests/run footprint", "footprint"),
     ("tests/run full", "sim"),
     ("tests/run fuzz", "fuzz"),
+    ("tests/run kubernetes", "kubernetes"),
     ("tests/run mixed", "mixed"),
     ("tests/run packages", "packages"),
     ("tests/run patroni", "patroni"),
