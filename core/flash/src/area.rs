@@ -4,8 +4,8 @@ use embedded_storage::nor_flash::NorFlash;
 
 use crate::error::{FlashError, LayoutError};
 use crate::format::{CRC, PIECE_HEAD_BYTES, decode_piece, encode_piece};
-use crate::layout::Layout;
 use crate::medium::{BLOCK, Result, Writer, bytes_of, padded, read};
+use crate::ring::Ring;
 
 /// The end address of the piece at `at`.
 pub(crate) fn piece_end<F: NorFlash>(at: u32, length: u32) -> u32 {
@@ -87,14 +87,14 @@ pub(crate) fn read_pieces<F: NorFlash>(
 /// Verifies a snapshot's bounds and checksum.
 pub(crate) fn check<F: NorFlash>(
     flash: &mut F,
-    layout: &Layout,
+    ring: &Ring,
     kept: &crate::format::Kept,
 ) -> Result<(), F> {
-    let from = layout.area(kept.area);
+    let from = ring.area(kept.area);
     let damage = FlashError::Damaged(from);
     let Ok(length) = u32::try_from(kept.length) else { return Err(damage) };
     // The record that gives the end has been verified.
-    if kept.end < from || kept.end - from > layout.snapshot_bytes {
+    if kept.end < from || kept.end - from > ring.first.snapshot_bytes {
         return Err(FlashError::Layout(LayoutError::Changed));
     }
     if length > kept.end - from {

@@ -12,6 +12,8 @@ use crate::format::{Identity, Kept, encode_piece};
 use crate::layout::Layout;
 use crate::log::{Log, Plan, entry_bytes};
 use crate::medium::{Result, Writer, bytes_of, confirm_damage, erase_pages, read};
+use crate::ring::Ring;
+use crate::wear::Wear;
 
 /// Durable storage in a range of NOR flash. Data is durable when the call that writes it returns.
 #[derive(Debug)]
@@ -57,19 +59,33 @@ impl<F: NorFlash> Flash<F> {
     /// # Errors
     /// Any [`FlashError`] leaves acknowledged data unchanged.
     pub fn open(flash: F, layout: Layout, identity: Identity) -> Result<Self, F> {
+        Self::open_ring(flash, layout.into(), identity)
+    }
+
+    /// Like [`open`](Self::open), but spreads the wear over a ring.
+    ///
+    /// # Errors
+    /// As for `open`.
+    pub fn open_ring(flash: F, ring: Ring, identity: Identity) -> Result<Self, F> {
         let mut flash = flash;
-        layout.check(&flash).map_err(FlashError::Layout)?;
+        ring.check(&flash).map_err(FlashError::Layout)?;
         let opened = confirm_damage(|| {
-            let log = Log::open(&mut flash, layout, identity)?;
-            log.kept.map_or(Ok(()), |kept| area::check(&mut flash, &layout, &kept))?;
+            let log = Log::open(&mut flash, ring, identity)?;
+            log.kept.map_or(Ok(()), |kept| area::check(&mut flash, &ring, &kept))?;
             Ok(log)
         });
         match opened {
-            Err(FlashError::Damaged(_)) if Log::is_misplaced(&mut flash, &layout, identity) => {
+            Err(FlashError::Damaged(_)) if Log::is_misplaced(&mut flash, &ring, identity) => {
                 Err(FlashError::Layout(LayoutError::Changed))
             }
             opened => Ok(Self { log: opened?, flash, staged: None, is_dead: false }),
         }
+    }
+
+    /// The wear of the pages.
+    #[must_use]
+    pub const fn wear(&self) -> Wear {
+        self.log.wear()
     }
 
     /// Returns the stored state, or `None` if nothing was ever written.
@@ -169,7 +185,7 @@ impl<F: NorFlash> Flash<F> {
 
     /// The address of the stored snapshot.
     pub(crate) fn kept_at(&self) -> u32 {
-        self.log.layout.area(self.log.kept.map_or(0, |kept| kept.area))
+        self.log.ring.area(self.log.kept.map_or(0, |kept| kept.area))
     }
 
     /// Closes the storage and returns its driver.
@@ -181,20 +197,20 @@ impl<F: NorFlash> Flash<F> {
         let Ok(summary) = Summary::of(contents, &mut Discard) else {
             return Ok(SaveOutcome::NoRoom);
         };
-        let from = self.log.layout.area(self.free_area());
+        let from = self.log.ring.area(self.free_area());
         let length = u32::try_from(summary.length).unwrap_or(u32::MAX);
         let end = area::piece_end::<F>(from, length);
         let extent = (summary.length, summary.checksum, end);
         let kept = self.kept_of(snapshot, extent);
         let members = Some(snapshot.members.bytes());
         let plan = Plan { kept: Some(kept), members, ..self.log.plan() };
-        if end - from > self.log.layout.snapshot_bytes
+        if end - from > self.log.ring.first.snapshot_bytes
             || !self.log.has_room_for(&mut self.flash, &plan)?
         {
             return Ok(SaveOutcome::NoRoom);
         }
         self.staged = None;
-        erase_pages(&mut self.flash, from, self.log.layout.snapshot_bytes)?;
+        erase_pages(&mut self.flash, from, self.log.ring.first.snapshot_bytes)?;
         let mut writer = Writer::new(from);
         writer.put(&mut self.flash, &encode_piece(0, length))?;
         let mut writing = AreaSink { flash: &mut self.flash, writer, left: length, error: None };
@@ -215,7 +231,7 @@ impl<F: NorFlash> Flash<F> {
         let (Ok(place), length) = (u32::try_from(offset), bytes_of(bytes.len())) else {
             return Ok(Staging::NoRoom);
         };
-        let from = self.log.layout.area(self.free_area());
+        let from = self.log.ring.area(self.free_area());
         if let Some((_, end)) = self.staged.filter(|(staged, _)| *staged == name)
             && area::has_piece(&mut self.flash, (from, end), (place, length))?
         {
@@ -233,7 +249,7 @@ impl<F: NorFlash> Flash<F> {
     /// The area for the next snapshot. The first snapshot goes to area 1, because a first start
     /// leaves its notice in area 0.
     fn free_area(&self) -> u32 {
-        self.log.kept.map_or(1, |kept| 1 - kept.area)
+        self.log.kept.map_or(1, |kept| self.log.ring.after(kept.area))
     }
 
     /// Switches to a new log that starts with the snapshot in the free area.
@@ -260,8 +276,8 @@ impl<F: NorFlash> Flash<F> {
     /// The address for the next piece, or `None` if the snapshot does not fit. The first piece
     /// erases the area.
     fn stage_at(&mut self, name: SnapshotName, offset: u64, piece: u32) -> Result<Option<u32>, F> {
-        let from = self.log.layout.area(self.free_area());
-        let limit = from + self.log.layout.snapshot_bytes;
+        let from = self.log.ring.area(self.free_area());
+        let limit = from + self.log.ring.first.snapshot_bytes;
         if let Some((_, end)) = self.staged.filter(|(staged, _)| *staged == name) {
             return Ok(Some(end).filter(|end| area::piece_end::<F>(*end, piece) <= limit));
         }
@@ -276,7 +292,7 @@ impl<F: NorFlash> Flash<F> {
         if area::piece_end::<F>(whole, last).max(area::piece_end::<F>(0, piece)) > limit - from {
             return Ok(None);
         }
-        erase_pages(&mut self.flash, from, self.log.layout.snapshot_bytes)?;
+        erase_pages(&mut self.flash, from, self.log.ring.first.snapshot_bytes)?;
         self.staged = Some((name, from));
         Ok(Some(from))
     }
@@ -307,10 +323,10 @@ impl<F: NorFlash> Storage for Flash<F> {
     }
 
     fn read_snapshot(&mut self, place: Place, offset: u64, into: &mut [u8]) -> Result<(), F> {
-        let layout = &self.log.layout;
+        let ring = &self.log.ring;
         let extent = match place {
-            Place::Kept => self.log.kept.map(|kept| (layout.area(kept.area), kept.end)),
-            Place::Staged => self.staged.map(|(_, end)| (layout.area(self.free_area()), end)),
+            Place::Kept => self.log.kept.map(|kept| (ring.area(kept.area), kept.end)),
+            Place::Staged => self.staged.map(|(_, end)| (ring.area(self.free_area()), end)),
         };
         let offset = u32::try_from(offset).unwrap_or(u32::MAX);
         let (from, end) = extent.unwrap_or_default();
@@ -380,6 +396,5 @@ impl<F: NorFlash> Sink for AreaSink<'_, F> {
 /// # Errors
 /// If the layout is invalid, or the driver fails.
 pub fn erase<F: NorFlash>(flash: &mut F, layout: &Layout) -> Result<(), F> {
-    layout.check(flash).map_err(FlashError::Layout)?;
-    erase_pages(flash, layout.offset, layout.bytes())
+    Ring::from(*layout).erase(flash)
 }

@@ -42,7 +42,8 @@ pub(crate) struct Kept {
     pub configuration: Index,
     pub length: u64,
     pub checksum: u32,
-    /// The area that holds it. `end` is the address after its last piece.
+    /// The area that holds it, of which only the lowest bit is stored. `end` is the address after its
+    /// last piece.
     pub area: u32,
     pub end: u32,
     pub members_bytes: u32,
@@ -150,7 +151,7 @@ impl Kept {
         put.u64(self.applied.term.0).u64(self.applied.index.0);
         put.u64(self.base.term.0).u64(self.base.index.0).u64(self.configuration.0);
         put.u64(self.length).u32(self.checksum);
-        put.u32(self.area | self.members_bytes << 1).u32(self.end);
+        put.u32(self.area & 1 | self.members_bytes << 1).u32(self.end);
         bytes
     }
 

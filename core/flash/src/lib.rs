@@ -34,8 +34,11 @@
 //! KiB logs and 1 KiB pages, a thousand 12-byte commands erase each page 20 times. The first write
 //! after each start also erases a log, so every two starts erase each page once.
 //!
-//! Erases and writes block the node's calls. The election timeout must therefore exceed the time to
-//! erase one log and one area.
+//! A [`Ring`] repeats the layout over a larger range, and divides that wear by the number of copies.
+//! [`Flash::wear`] reports the erases so far, and the life that is left.
+//!
+//! Erases and writes block the node's calls. A leader is replaced if erasing one log and one area
+//! takes longer than the election timeout.
 //!
 //! # Example
 //!
@@ -168,10 +171,14 @@ mod log;
 mod medium;
 mod notice;
 mod record;
+mod ring;
 mod start;
+mod wear;
 
 pub use error::{FlashError, LayoutError, StartError};
 pub use flash::{Flash, Recovered, RecoveredSnapshot, erase};
 pub use format::Identity;
 pub use layout::Layout;
 pub use record::LastRecord;
+pub use ring::Ring;
+pub use wear::Wear;

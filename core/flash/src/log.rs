@@ -1,40 +1,44 @@
-//! The two logs: finding the current one, reading it, and switching to the other.
+//! The logs: finding the current one, reading it, and switching to the next.
 //!
 //! A switch erases the new log, and writes one record with all live data, then the head, then the
 //! mark. It then writes the old log's void mark. Data that only the new log holds is acknowledged
 //! after that. So a log without a void mark holds everything acknowledged, and a void mark implies
-//! that the other log is complete.
+//! that the next log was complete.
 //!
 //! The log with the newest head is current, whatever its mark says: a head is written after the
-//! record, and a log is erased only while the other one is current.
+//! record, and a log is erased only while another one is current.
 //!
 //! A word whose write was interrupted by power loss may read as blank, yet must not be written
 //! again, and nothing in the flash reveals it. So the first write after opening always switches to
-//! the other log, erasing it first.
+//! the next log, erasing it first.
 
 use coracle::{HardState, Index, Write};
 use embedded_storage::nor_flash::NorFlash;
 
-use crate::error::FlashError;
+use crate::error::{FlashError, LayoutError};
 use crate::format::{
     self, CRC, ENTRIES, FIRST_BYTES, HARD, HARD_BYTES, HEAD_BYTES, Identity, KEPT, KEPT_BYTES,
     Kept, RECORD_HEAD_BYTES, RecordHead,
 };
-use crate::layout::{Layout, overhead, records_at};
+use crate::layout::{overhead, records_at};
 use crate::medium::{
     Mark, Result, Writer, bytes_of, each_block, erase_pages, is_blank, leave, mark_bytes, padded,
     read, read_mark, write_mark,
 };
 use crate::notice::{self, read_head, write_head};
+use crate::ring::Ring;
+use crate::wear::Wear;
 
 /// The state of the current log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Log {
-    pub layout: Layout,
+    pub ring: Ring,
     pub identity: Identity,
     /// Its number, or `None` if nothing was ever written.
     current: Option<u32>,
     generation: u64,
+    /// The generation that was found when the flash was opened.
+    opened_at: u64,
     /// The address of the next record.
     end: u32,
     /// The log was erased since the flash was opened, so everything after `end` is untouched.
@@ -94,21 +98,50 @@ struct LogHeader {
     void: Mark,
 }
 
+impl LogHeader {
+    /// Whether this log can never pass for the newest, even if it reads differently next time or
+    /// the current one is damaged.
+    const fn is_retired(&self) -> bool {
+        self.generation.is_none() && self.is_readable || self.void.is_set && self.void.is_whole
+    }
+
+    /// Whether it may hold acknowledged data. A log is voided only after the next is complete, so
+    /// a marked log that is also void is left over from an erase.
+    const fn is_in_use(&self) -> bool {
+        self.mark.is_set && !(self.void.is_set && self.void.is_readable)
+    }
+}
+
+/// What the headers of all logs show.
+#[derive(Default)]
+struct Survey {
+    /// The log with the newest head.
+    newest: Option<(u32, LogHeader)>,
+    /// The first log that is in use.
+    in_use: Option<u32>,
+    /// The number of logs that are not retired.
+    unretired: u32,
+    /// Whether a marked log has no head.
+    has_lost: bool,
+    has_first_head: bool,
+}
+
 impl Log {
     /// Finds the current log and verifies all of it.
     pub(crate) fn open<F: NorFlash>(
         flash: &mut F,
-        layout: Layout,
+        ring: Ring,
         identity: Identity,
     ) -> Result<Self, F> {
         let mut log = Self {
-            layout,
+            ring,
             identity,
             current: None,
             generation: 0,
+            opened_at: 0,
             end: 0,
             is_fresh: false,
-            has_notice: notice::is_there(flash, &layout),
+            has_notice: notice::is_there(flash, &ring.first),
             hard: None,
             kept: None,
             members_at: 0,
@@ -116,84 +149,113 @@ impl Log {
             live: 0,
             has_replaced: false,
         };
-        let headers = [log.header(flash, 0), log.header(flash, 1)];
-        let generations = headers.map(|header| header.generation.map(|(generation, _)| generation));
-        let current = u32::from(generations[1] > generations[0]);
-        let [here, other] = if current == 0 { headers } else { [headers[1], headers[0]] };
-        let Some((generation, found)) = here.generation else {
-            log.check_unused(flash, headers)?;
+        let survey = log.survey(flash);
+        let Some((current, here @ LogHeader { generation: Some((generation, found)), .. })) =
+            survey.newest
+        else {
+            log.check_unused(flash, survey.in_use)?;
             return Ok(log);
         };
         if found != identity {
             return Err(FlashError::Foreign);
         }
         // An unreadable void mark may be a blank word that has decayed. It was being written only
-        // if the other log appears to have been current.
-        let is_other_lost = other.mark.is_set && other.generation.is_none();
-        if here.void.is_set && (here.void.is_readable || is_other_lost) {
-            return Err(log.damage(flash, 1 - current));
+        // if another log appears to have been current.
+        if here.void.is_set && (here.void.is_readable || survey.has_lost) {
+            let next = ring.after(current);
+            // The next log still has its older head, so a larger ring went on elsewhere.
+            if next == 0 && survey.has_first_head && !survey.has_lost {
+                return Err(FlashError::Layout(LayoutError::Changed));
+            }
+            return Err(log.damage(flash, next));
         }
         log.current = Some(current);
-        log.generation = generation;
+        (log.generation, log.opened_at) = (generation, generation);
         let are_marks_whole = log.replay(flash)?;
         log.check_end()?;
         log.live = log.measure(flash)?;
-        // Rewrite the log if a significant mark may read differently next time, or if the other log
-        // could pass for the newest, should it become readable or this one be damaged.
+        // Rewrite the log if a significant mark may read differently next time, or if another log
+        // could pass for the newest.
         let is_marked = here.mark.is_set && here.mark.is_whole && here.void.is_whole;
-        let is_alone = other.generation.is_none() && other.is_readable
-            || other.void.is_set && other.void.is_whole;
-        if !(are_marks_whole && is_marked && is_alone) {
+        if !(are_marks_whole && is_marked && survey.unretired == 1) {
             let plan = log.plan();
             log.begin(flash, &plan)?;
+            log.retire_others(flash, current)?;
         }
         if log.has_notice {
-            notice::withdraw(flash, &layout)?;
+            notice::withdraw(flash, &ring.first)?;
         }
         Ok(log)
     }
 
-    /// Checks that nothing was ever acknowledged, given that neither log has a head.
-    fn check_unused<F: NorFlash>(&self, flash: &mut F, headers: [LogHeader; 2]) -> Result<(), F> {
-        if self.has_notice {
-            return Ok(());
+    fn survey<F: NorFlash>(&self, flash: &mut F) -> Survey {
+        let (mut survey, mut newest) = (Survey::default(), None);
+        for which in 0..self.ring.places {
+            let header = self.header(flash, which);
+            let generation = header.generation.map(|(generation, _)| generation);
+            if generation > newest {
+                (newest, survey.newest) = (generation, Some((which, header)));
+            }
+            survey.in_use = survey.in_use.or(header.is_in_use().then_some(which));
+            survey.unretired += u32::from(!header.is_retired());
+            survey.has_lost |= header.mark.is_set && generation.is_none();
+            survey.has_first_head |= which == 0 && generation.is_some();
         }
-        // A log is voided only after the other is complete, so a marked log that is also void is
-        // left over from an erase.
-        let counts = |header: &LogHeader| {
-            header.mark.is_set && !(header.void.is_set && header.void.is_readable)
-        };
-        if let Some(which) = headers.iter().position(counts) {
-            return Err(self.damage(flash, bytes_of(which)));
-        }
-        // Something else was stored here, or the part erases to 0x00.
-        if !is_blank(flash, self.layout.area(0), bytes_of(F::ERASE_SIZE)) {
-            notice::leave(flash, &self.layout, self.identity)?;
+        survey
+    }
+
+    /// Erases the logs that could pass for the newest, after a switch away from `left`. Their void
+    /// marks may be torn, and so cannot be written.
+    fn retire_others<F: NorFlash>(&self, flash: &mut F, left: u32) -> Result<(), F> {
+        for which in 0..self.ring.places {
+            let is_other = which != left && Some(which) != self.current;
+            if is_other && !self.header(flash, which).is_retired() {
+                erase_pages(flash, self.ring.log(which), self.ring.first.log_bytes)?;
+            }
         }
         Ok(())
     }
 
-    /// Whether one of the node's logs starts where this layout has none.
-    pub(crate) fn is_misplaced<F: NorFlash>(
-        flash: &mut F,
-        layout: &Layout,
-        owner: Identity,
-    ) -> bool {
-        let pages = (layout.offset..layout.offset + layout.bytes()).step_by(F::ERASE_SIZE);
-        pages.filter(|at| *at != layout.log(0) && *at != layout.log(1)).any(|at| {
-            read_head(flash, at + mark_bytes::<F>() * 2).is_some_and(|(_, found)| found == owner)
+    pub(crate) const fn wear(&self) -> Wear {
+        Wear::new(self.ring.places, self.opened_at, self.generation)
+    }
+
+    /// Checks that nothing was ever acknowledged, given that no log has a head.
+    fn check_unused<F: NorFlash>(&self, flash: &mut F, in_use: Option<u32>) -> Result<(), F> {
+        if self.has_notice {
+            return Ok(());
+        }
+        if let Some(which) = in_use {
+            return Err(self.damage(flash, which));
+        }
+        // Something else was stored here, or the part erases to 0x00.
+        if !is_blank(flash, self.ring.area(0), bytes_of(F::ERASE_SIZE)) {
+            notice::leave(flash, &self.ring.first, self.identity)?;
+        }
+        Ok(())
+    }
+
+    /// Whether one of the node's logs starts where this ring has none.
+    pub(crate) fn is_misplaced<F: NorFlash>(flash: &mut F, ring: &Ring, owner: Identity) -> bool {
+        let layout = &ring.first;
+        (0..ring.bytes()).step_by(F::ERASE_SIZE).any(|place| {
+            let within = place.checked_rem(layout.bytes()).unwrap_or(0);
+            let head_at = layout.offset + place + mark_bytes::<F>() * 2;
+            within != 0
+                && within != layout.log_bytes
+                && read_head(flash, head_at).is_some_and(|(_, found)| found == owner)
         })
     }
 
     /// The error for a log that should be current but has no head.
     fn damage<F: NorFlash>(&self, flash: &mut F, which: u32) -> FlashError<F::Error> {
-        let at = self.layout.log(which);
+        let at = self.ring.log(which);
         let all = each_block(flash, at, records_at::<F>(), |_, _| Ok(()));
         all.err().unwrap_or(FlashError::Damaged(at))
     }
 
     fn header<F: NorFlash>(&self, flash: &mut F, which: u32) -> LogHeader {
-        let at = self.layout.log(which);
+        let at = self.ring.log(which);
         let mark = read_mark(flash, at);
         let void = read_mark(flash, at + mark_bytes::<F>());
         let mut head = [0; HEAD_BYTES];
@@ -207,12 +269,12 @@ impl Log {
 
     fn limit(&self) -> u32 {
         let log = self.current.unwrap_or(0);
-        self.layout.log(log) + self.layout.log_bytes
+        self.ring.log(log) + self.ring.first.log_bytes
     }
 
     /// Reads all records, and returns whether their marks are whole.
     fn replay<F: NorFlash>(&mut self, flash: &mut F) -> Result<bool, F> {
-        let mut at = self.layout.log(self.current.unwrap_or(0)) + records_at::<F>();
+        let mut at = self.ring.log(self.current.unwrap_or(0)) + records_at::<F>();
         let mut is_whole = true;
         self.end = at;
         while at < self.limit() {
@@ -251,7 +313,7 @@ impl Log {
     /// any time.
     pub(crate) fn verify<F: NorFlash>(&self, flash: &mut F) -> Result<(), F> {
         let Some(current) = self.current else { return Ok(()) };
-        let mut at = self.layout.log(current) + records_at::<F>();
+        let mut at = self.ring.log(current) + records_at::<F>();
         while at < self.end {
             at = self.check_record(flash, at)?.next;
         }
@@ -341,7 +403,8 @@ impl Log {
         if let Some(at) = record.kept_at {
             let mut bytes = [0; KEPT_BYTES];
             read(flash, at, &mut bytes)?;
-            let kept = Kept::decode(bytes);
+            let mut kept = Kept::decode(bytes);
+            kept.area = self.ring.area_of(kept.area, kept.end);
             self.members_at = record.members_at;
             self.kept = Some(kept);
             self.last = kept.base.index;
@@ -379,7 +442,7 @@ impl Log {
         mut take: impl FnMut(&mut F, Extent) -> Result<(), F>,
     ) -> Result<(), F> {
         let Some(current) = self.current else { return Ok(()) };
-        let mut at = self.layout.log(current) + records_at::<F>();
+        let mut at = self.ring.log(current) + records_at::<F>();
         while at < self.end {
             let record = self.record(flash, at)?.ok_or(FlashError::Damaged(at))?;
             at = record.next;
@@ -444,7 +507,7 @@ impl Log {
     /// The bytes of entries that are guaranteed to fit in one write.
     pub(crate) fn room<F: NorFlash>(&self) -> u32 {
         let members = self.kept.map_or(0, |kept| kept.members_bytes);
-        let space = self.layout.log_bytes.saturating_sub(overhead::<F>() + members);
+        let space = self.ring.first.log_bytes.saturating_sub(overhead::<F>() + members);
         // Reserve an eighth for entries other than commands.
         (space - space / 8).saturating_sub(self.live)
     }
@@ -516,10 +579,10 @@ impl Log {
     fn fits<F: NorFlash>(&self, length: u32) -> bool {
         let record = padded::<F>(length.saturating_add(bytes_of(RECORD_HEAD_BYTES)));
         let needed = (records_at::<F>() + mark_bytes::<F>()).saturating_add(record);
-        needed <= self.layout.log_bytes
+        needed <= self.ring.first.log_bytes
     }
 
-    /// Writes the plan to the other log, and voids this one.
+    /// Writes the plan to the next log, and voids this one.
     pub(crate) fn begin<F: NorFlash>(&mut self, flash: &mut F, plan: &Plan<'_>) -> Result<(), F> {
         let (mut length, mut digest) = (0_u32, CRC.digest());
         let parts = self.compose(flash, plan, |_, bytes| {
@@ -536,11 +599,11 @@ impl Log {
         }
         let generation = self.generation + 1;
         if self.current.is_none() && !self.has_notice {
-            notice::leave(flash, &self.layout, self.identity)?;
+            notice::leave(flash, &self.ring.first, self.identity)?;
         }
-        let log = self.current.map_or(0, |current| 1 - current);
-        let at = self.layout.log(log);
-        erase_pages(flash, at, self.layout.log_bytes)?;
+        let log = self.current.map_or(0, |current| self.ring.after(current));
+        let at = self.ring.log(log);
+        erase_pages(flash, at, self.ring.first.log_bytes)?;
         let record_at = at + records_at::<F>();
         let checksum = RecordHead::sum(digest, length, parts, generation);
         let mut writer = Writer::new(record_at + mark_bytes::<F>());
@@ -567,8 +630,8 @@ impl Log {
         write_head(flash, at + mark_bytes::<F>() * 2, (generation, self.identity))?;
         write_mark(flash, at)?;
         match self.current {
-            Some(current) => leave(flash, self.layout.log(current), self.layout.log_bytes)?,
-            None => notice::withdraw(flash, &self.layout)?,
+            Some(current) => leave(flash, self.ring.log(current), self.ring.first.log_bytes)?,
+            None => notice::withdraw(flash, &self.ring.first)?,
         }
         *self = Self { hard: plan.hard, kept: plan.kept, live: record.run_bytes, ..new };
         Ok(())

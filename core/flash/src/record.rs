@@ -24,6 +24,7 @@ use crate::medium::{
     read, read_mark, write_mark, write_short,
 };
 use crate::notice::write_head;
+use crate::wear::Wear;
 
 /// Stores the latest of a series of short records in two or more pages of NOR flash, with even
 /// wear. A record has `BYTES` bytes, at most 252.
@@ -31,7 +32,8 @@ use crate::notice::write_head;
 /// A [`coracle::Witness`] stores its vote this way. An acknowledged record survives power loss at
 /// any moment. If it is damaged, opening fails instead of returning an older record.
 ///
-/// A write that needs a new page erases it first.
+/// A write that needs a new page erases it first, unless [`erase_ahead`](Self::erase_ahead) has
+/// made room.
 ///
 /// ```no_run
 /// use coracle::{ClusterId, NodeId};
@@ -56,6 +58,9 @@ pub struct LastRecord<F, const BYTES: usize> {
     generation: u64,
     /// The address of the next record, if the page has space.
     next: u32,
+    /// The generation that was current when the pages were opened.
+    opened_at: u64,
+    latest: Option<[u8; BYTES]>,
     /// A write or erase failed, so words that seem blank may not be.
     is_dead: bool,
 }
@@ -85,12 +90,23 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
         let kind = KIND ^ u64::from(bytes_of(BYTES));
         let owner = Identity { cluster: ClusterId(identity.cluster.0 ^ kind), ..identity };
         let (last, next) = (pages.end - page, pages.end);
-        let mut store =
-            Self { flash, pages, owner, page: last, generation: 0, next, is_dead: false };
+        let mut store = Self {
+            flash,
+            pages,
+            owner,
+            page: last,
+            generation: 0,
+            next,
+            opened_at: 0,
+            latest: None,
+            is_dead: false,
+        };
         // A chip that was not awake for the first page can make that look like an interrupted first
         // write. So if there seems to be no record, look again.
         let record =
             confirm_damage(|| store.find()?.map_or_else(|| store.find(), |it| Ok(Some(it))))?;
+        // The very first write begins two pages.
+        (store.opened_at, store.latest) = (store.generation.max(1), record);
         Ok((store, record))
     }
 
@@ -112,8 +128,34 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
         } else {
             self.next = self.append(self.next, record)?;
         }
-        self.is_dead = false;
+        (self.latest, self.is_dead) = (Some(*record), false);
         Ok(())
+    }
+
+    /// Moves the record to a new page if less than half of the current one is free, as it is after
+    /// opening. Call it whenever a delay does no harm: the next writes then need no erase.
+    ///
+    /// # Errors
+    /// The record is intact after any [`FlashError`].
+    pub fn erase_ahead(&mut self) -> Result<(), F> {
+        let (used, records) = (self.next - self.page, Self::records_per_page());
+        let is_due = used > records_at::<F>() + Self::slot() * records.div_ceil(2);
+        let Some(record) = self.latest.filter(|_| is_due) else { return Ok(()) };
+        self.next = self.page + bytes_of(F::ERASE_SIZE);
+        self.write(&record)
+    }
+
+    /// The number of writes for each erase.
+    #[must_use]
+    pub fn records_per_page() -> u32 {
+        bytes_of(F::ERASE_SIZE).saturating_sub(records_at::<F>()) / Self::slot()
+    }
+
+    /// The wear of the pages.
+    #[must_use]
+    pub fn wear(&self) -> Wear {
+        let pages = (self.pages.end - self.pages.start) / bytes_of(F::ERASE_SIZE);
+        Wear::new(pages, self.opened_at, self.generation)
     }
 
     /// Closes the store and returns its driver.

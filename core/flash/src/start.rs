@@ -16,6 +16,7 @@ use crate::flash::{Flash, Recovered};
 use crate::format::Identity;
 use crate::layout::Layout;
 use crate::medium::bytes_of;
+use crate::ring::Ring;
 
 type Started<T, F> = Result<T, StartError<<F as ErrorType>::Error>>;
 
@@ -34,7 +35,7 @@ impl<F: NorFlash> Flash<F> {
     ///
     /// # Errors
     /// Any [`StartError`] leaves acknowledged data unchanged, and `place` without a usable node.
-    #[inline(never)]
+    #[inline(always)]
     pub fn start_node<'n, P, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>(
         place: &'n mut MaybeUninit<Node<P, MEMBERS, SESSIONS, PENDING>>,
         (driver, layout): (F, Layout),
@@ -46,11 +47,36 @@ impl<F: NorFlash> Flash<F> {
     where
         P: Platform<Storage = Self>,
     {
+        let flash = (driver, layout.into());
+        Self::start_node_in_ring(place, flash, (options, others), parts, machine, buffer)
+    }
+
+    /// Like [`start_node`](Self::start_node), but spreads the wear over a ring.
+    ///
+    /// # Errors
+    /// As for `start_node`.
+    #[inline(never)]
+    pub fn start_node_in_ring<
+        'n,
+        P,
+        const MEMBERS: usize,
+        const SESSIONS: usize,
+        const PENDING: usize,
+    >(
+        place: &'n mut MaybeUninit<Node<P, MEMBERS, SESSIONS, PENDING>>,
+        (driver, mut ring): (F, Ring),
+        (options, others): (&Options, &[NodeId]),
+        parts: (P::Memory, P::Random, P::Seal),
+        machine: impl FnOnce() -> P::Machine,
+        buffer: &mut [u8],
+    ) -> Started<&'n mut Node<P, MEMBERS, SESSIONS, PENDING>, F>
+    where
+        P: Platform<Storage = Self>,
+    {
         // The flash log must hold the node's actual memory, whatever the layout claims.
-        let memory_bytes = layout.memory_bytes.max(bytes_of(parts.0.bytes().len()));
-        let layout = Layout { memory_bytes, ..layout };
+        ring.first.memory_bytes = ring.first.memory_bytes.max(bytes_of(parts.0.bytes().len()));
         let identity = Identity::new(options.cluster, options.id);
-        let mut flash = Self::open(driver, layout, identity).map_err(StartError::Flash)?;
+        let mut flash = Self::open_ring(driver, ring, identity).map_err(StartError::Flash)?;
         let found = flash.recovered();
         let saved = found.as_ref().map(|found| flash.saved(found, buffer)).transpose()?;
         let (memory, random, seal) = parts;

@@ -2,7 +2,7 @@
 //! be harmless or reported.
 
 use coracle::{Place, SnapshotName, Staging, Storage};
-use coracle_flash::{Flash, FlashError, LastRecord, Layout, LayoutError};
+use coracle_flash::{Flash, FlashError, LastRecord, Layout, LayoutError, Ring};
 use rand_core::{Rng, SeedableRng};
 
 use crate::nor::{Ageing, Fault, Nor};
@@ -59,10 +59,12 @@ fn new_chip(seed: u64, pages: usize) -> Chip {
 
 /// Returns the number of failed operations, and whether the run ended with reported damage.
 fn play_member(seed: u64) -> (u32, bool) {
-    let (chip, mut chance) = (new_chip(seed, PAGES), Chance::seed_from_u64(seed));
+    let copies = 1 + u32::try_from(seed / 2 % 3).unwrap();
+    let ring = Ring::new(layout(PAGE), copies * layout(PAGE).bytes());
+    let (chip, mut chance) = (new_chip(seed, copies as usize * PAGES), Chance::seed_from_u64(seed));
     let (mut allowed, mut failures) = (vec![State::default()], 0);
     for _life in 0..25 {
-        let open = || Flash::open(chip.clone(), layout(PAGE), IDENTITY);
+        let open = || Flash::open_ring(chip.clone(), ring, IDENTITY);
         let Some(mut flash) = start((&chip, seed), &mut chance, open) else {
             return (failures, true);
         };
@@ -103,6 +105,10 @@ fn play_witness(seed: u64) -> (u32, bool) {
             if below(&mut chance, 3) == 0 {
                 age(&chip, &mut chance, true);
             }
+            if below(&mut chance, 4) == 0 && store.erase_ahead().is_err() {
+                failures += 1;
+                break;
+            }
             allowed.push(Some(record));
             if store.write(&record).is_err() {
                 failures += 1;
@@ -123,7 +129,7 @@ fn check(play: fn(u64) -> (u32, bool), seeds: u64) {
 
 #[test]
 fn a_member_loses_and_invents_nothing_on_ageing_flash() {
-    check(play_member, 300);
+    check(play_member, 600);
 }
 
 #[test]

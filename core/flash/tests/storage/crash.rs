@@ -1,6 +1,6 @@
 //! The power goes at every write and every erase.
 
-use coracle_flash::{Flash, FlashError};
+use coracle_flash::{Flash, FlashError, Ring};
 
 use crate::nor::{Fault, Nor};
 use crate::script::{IDENTITY, State, Step, act, layout, script};
@@ -38,6 +38,22 @@ fn nothing_acknowledged_is_lost_when_torn_words_of_thirty_two_bytes_cannot_be_re
     assert!(crash_everywhere(&Nor::<1, 32, 1024>::with_ecc(16), 6, 120) > 20_000);
 }
 
+#[test]
+fn nothing_acknowledged_is_lost_wherever_the_power_goes_in_a_ring() {
+    assert!(crash_everywhere(&Nor::<1, 8, 1024>::with_ecc(RING_PAGES), 7, 160) > 20_000);
+}
+
+/// A chip of this many pages holds a ring of two copies.
+const RING_PAGES: usize = 13;
+
+fn ring<const READ: usize, const WORD: usize, const PAGE: usize>(
+    chip: &Nor<READ, WORD, PAGE>,
+) -> Ring {
+    let layout = layout(u32::try_from(PAGE).unwrap());
+    let copies = if chip.erases().len() == RING_PAGES { 2 } else { 1 };
+    Ring::new(layout, copies * layout.bytes())
+}
+
 /// Runs a script to its end, and looks at each write and each erase what a loss of power there leaves.
 /// How many times the power went.
 fn crash_everywhere<const READ: usize, const WORD: usize, const PAGE: usize>(
@@ -46,10 +62,10 @@ fn crash_everywhere<const READ: usize, const WORD: usize, const PAGE: usize>(
     count: usize,
 ) -> usize {
     let mut kills = 0;
-    let layout = layout(u32::try_from(PAGE).unwrap());
+    let ring = ring(nor);
     let mut state = State::default();
     nor.watch(PATTERNS);
-    let mut flash = Flash::open(nor.clone(), layout, IDENTITY).unwrap();
+    let mut flash = Flash::open_ring(nor.clone(), ring, IDENTITY).unwrap();
     let (mut saved, mut installed) = (0, 0);
     for (place, step) in script(&State::default(), seed, count).iter().enumerate() {
         saved += u32::from(matches!(step, Step::Save(_)));
@@ -63,7 +79,7 @@ fn crash_everywhere<const READ: usize, const WORD: usize, const PAGE: usize>(
         state = after;
         assert_eq!(State::of(&mut flash), state, "step {place}: {step:?}");
         let whole = nor.copy();
-        assert_eq!(State::of(&mut Flash::open(whole.clone(), layout, IDENTITY).unwrap()), state);
+        assert_eq!(State::of(&mut Flash::open_ring(whole.clone(), ring, IDENTITY).unwrap()), state);
         assert_eq!(whole.steps(), 0, "a whole flash is not written to: step {place}");
     }
     assert!(saved > 2 && installed > 0, "{saved} snapshots saved, {installed} installed");
@@ -77,9 +93,10 @@ fn recover_everywhere<const READ: usize, const WORD: usize, const PAGE: usize>(
     seed: usize,
     at: &str,
 ) -> usize {
-    let layout = layout(u32::try_from(PAGE).unwrap());
+    let ring = ring(chip);
     let open = |chip: &Nor<READ, WORD, PAGE>, at: &str| {
-        Flash::open(chip.clone(), layout, IDENTITY).unwrap_or_else(|error| panic!("{error}: {at}"))
+        Flash::open_ring(chip.clone(), ring, IDENTITY)
+            .unwrap_or_else(|error| panic!("{error}: {at}"))
     };
     chip.watch(1);
     let mut flash = open(chip, at);

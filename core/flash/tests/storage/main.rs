@@ -11,6 +11,7 @@ mod kit;
 mod node;
 mod nor;
 mod record;
+mod ring;
 mod script;
 mod start;
 mod witness;
