@@ -241,11 +241,13 @@ pub(crate) struct Told(Option<Ticks>);
 
 impl Told {
     /// The time since the previous call. Zero on the first call, or if the clock went back.
+    ///
+    /// The difference is signed, so a 32-bit clock goes back once when it overflows, whether it was
+    /// extended with zeros or with its sign.
     pub(crate) const fn elapsed(&mut self, now: Ticks) -> Ticks {
-        match self.0.replace(now) {
-            Some(before) => now.since(before),
-            None => Ticks(0),
-        }
+        let Some(before) = self.0.replace(now) else { return Ticks(0) };
+        let elapsed = now.0.wrapping_sub(before.0);
+        Ticks(if elapsed.cast_signed() < 0 { 0 } else { elapsed })
     }
 }
 
