@@ -94,6 +94,8 @@ pub struct Witness<A, R, S, const N: usize> {
     /// When the last shown entry was accepted, and the minimum interval before the next.
     taken_at: Ticks,
     pause: Ticks,
+    /// When the leader appeared, or last showed an entry.
+    needed_at: Ticks,
     /// When to send hellos, unless a leader is heard.
     ask_at: Ticks,
     round: Round,
@@ -165,6 +167,10 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         if let Some(record) = record {
             (witness.hard, witness.seen) = record::read(record).ok_or(SetupError::Stored)?;
             witness.record = Progress::Durable;
+            let vote = witness.hard.vote.unwrap_or_default();
+            for server in &mut witness.servers {
+                server.answer.had_storage = server.id == vote.id && vote.incarnation.is_stored();
+            }
             // The previous leader may still be alive and hold a lease.
             witness.loyal_until = options.timing.loyalty();
             witness.hear();
@@ -203,6 +209,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
             promise: None,
             taken_at: Ticks(0),
             pause: Ticks(0),
+            needed_at: Ticks(0),
             ask_at: Ticks(0),
             round: Round::default(),
             number: 0,
@@ -364,6 +371,14 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
     pub fn leader(&self) -> Option<NodeId> {
         let server = self.leader.and_then(|place| self.servers.get(place));
         server.filter(|_| self.hears_leader()).map(|server| server.id)
+    }
+
+    /// Whether a leader has got along without this witness for three election timeouts. That is the
+    /// time for slow maintenance, such as erasing flash.
+    #[must_use]
+    pub fn is_spare(&self) -> bool {
+        let calm = self.options.timing.election_max.times(3);
+        self.leader().is_some() && self.now.since(self.needed_at) >= calm
     }
 
     /// The last entry that a leader showed it while a server was down, or zero.

@@ -179,10 +179,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                     }
                 }
         };
+        let is_remembered = |vote: MemberId| vote.id == member.id && vote.incarnation.is_stored();
         member.has_incarnation()
             && !member.incarnation.is_stored()
             && self.configuration.find(member).is_none()
-            && self.links.iter().enumerate().any(had_storage)
+            && (self.links.iter().enumerate().any(had_storage)
+                || self.is_witness && self.hard.vote.is_some_and(is_remembered))
     }
 
     /// Whether this node is blank and has no storage, while others store a cluster's state. If it

@@ -12,6 +12,7 @@ use rand_core::Rng;
 
 use super::Raft;
 use super::leader::Leader;
+use super::link::Link;
 use super::progress::Probe;
 use super::role::Role;
 use crate::log::Memory;
@@ -48,6 +49,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if append.commit > Index::ZERO || !append.run.is_empty() {
             return count(&mut self.counters.impossible);
         }
+        self.remember_leader(peer);
         let is_news = shown.term == self.hard.term && shown > self.log.last();
         if is_news {
             if shown.term > self.log.last().term {
@@ -63,6 +65,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         // A heartbeat is answered at once, so that a slow disk does not look like a dead witness.
         self.owe_matched(peer, number, if is_news { matched } else { Index::ZERO });
+    }
+
+    /// Gives an unused vote to a leader with storage, which has won the term anyway. The stored vote
+    /// then shows after a restart that the cluster's data is on a disk.
+    fn remember_leader(&mut self, peer: usize) {
+        let leader = self.links.get(peer).map(Link::member);
+        if self.hard.vote.is_none() && leader.is_some_and(|it| it.incarnation.is_stored()) {
+            self.hard.vote = leader;
+            self.hard_changed();
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use rand_core::Rng;
 
 use super::Witness;
 use super::record::Progress;
-use super::servers::Owed;
+use super::servers::{Owed, Server};
 use crate::message::{Append, Ask, Promise, VoteRequest};
 use crate::raft::{Dropped, Granted, is_leap};
 use crate::seal::Seal;
@@ -66,11 +66,18 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         if self.leader.is_some_and(|leader| leader != place) {
             return Err(Dropped::Impossible);
         }
+        if self.leader.is_none() || !self.hears_leader() {
+            self.needed_at = self.now;
+        }
         self.leader = Some(place);
         self.hear();
         // An append with entries or a commit index means that we were added as a server by mistake.
         if append.commit > Index::ZERO || !append.run.is_empty() {
             return Err(Dropped::Impossible);
+        }
+        self.remember_leader(place);
+        if append.prev.index > Index::ZERO {
+            self.needed_at = self.now;
         }
         // A term's first entry never waits, because its leader needs it to start. Others can, since
         // the leader repeats them.
@@ -83,6 +90,18 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         }
         self.owe(place, Owed::Matched { echo: number });
         Ok(())
+    }
+
+    /// Gives an unused vote to a leader with storage, which has won the term anyway. The stored vote
+    /// then shows after a restart that the cluster's data is on a disk.
+    fn remember_leader(&mut self, place: usize) {
+        if let Some(&Server { id, incarnation, .. }) = self.servers.get(place)
+            && self.hard.vote.is_none()
+            && incarnation.is_stored()
+        {
+            self.hard.vote = Some(MemberId { id, incarnation });
+            self.record = Progress::Changed;
+        }
     }
 
     /// Promises the leader not to elect another node for three heartbeats.

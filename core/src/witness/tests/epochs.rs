@@ -108,6 +108,39 @@ fn a_witness_stays_while_a_server_has_come_back_without_what_it_had_stored() {
 }
 
 #[test]
+fn a_restarted_witness_leaves_only_for_servers_that_have_left_no_storage_behind() {
+    let others = [LEADER.id, OTHER.id];
+    let start = |record: Option<&[u8]>| {
+        Third::recover(&options(false), &others, record, Random::new(1), Checksum).unwrap()
+    };
+    let of_kind =
+        |is_stored| MemberId { incarnation: LEADER.incarnation.of_kind(is_stored), ..LEADER };
+    for (had_storage, has_storage) in [(true, false), (true, true), (false, false)] {
+        let mut witness = start(None);
+        tell(&mut witness, of_kind(had_storage), &heartbeat(5, SEEN));
+        let Ok(Some(WitnessEvent::Store(record))) = witness.poll(&mut []) else { panic!() };
+        let mut witness = start(Some(&record));
+        let again = MemberId { incarnation: Incarnation(77).of_kind(has_storage), ..LEADER };
+        for _ in 0..2 {
+            ask(&mut witness, &[(again, Standing::Blank), (OTHER, Standing::Blank)]);
+        }
+        assert_eq!(witness.epoch() == IN, had_storage && !has_storage);
+    }
+}
+
+#[test]
+fn a_clock_of_32_bits_may_overflow_with_or_without_its_sign() {
+    let widenings: [fn(u32) -> u64; 2] =
+        [u64::from, |it| i64::from(it.cast_signed()).cast_unsigned()];
+    for (widen, start) in widenings.into_iter().flat_map(|it| [(it, u32::MAX), (it, u32::MAX / 2)])
+    {
+        let mut witness = follower();
+        (0..100).for_each(|now| witness.tell_time(Ticks(widen((start - 50).wrapping_add(now)))));
+        assert!(matches!(witness.next_timeout(), Some(Ticks(201 | 202))), "from {start}");
+    }
+}
+
+#[test]
 fn only_those_that_have_not_answered_are_asked_again() {
     let mut witness = follower();
     witness.tick(Ticks(300));

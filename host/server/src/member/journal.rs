@@ -336,9 +336,13 @@ fn tell_condition<M: StateMachine>(node: &HostNode<M>, roster: &Roster, conditio
     let id = node.raft().member().id;
     let is_lost = matches!(condition, Condition::Hopeless | Condition::Halted);
     if let Some(names) = forgetful::names(node, roster).filter(|_| is_lost) {
+        let way_out = match node.raft().is_witness() {
+            true => ". To start an empty cluster instead, delete this witness's data directory",
+            false => "",
+        };
         return error!(
             "Node {id} cannot find a majority, and keeps its data: other nodes came back without the storage \
-             that they had. Start these with their data directories again, and the cluster goes on: {names}"
+             that they had. Start these with their data directories again, and the cluster goes on: {names}{way_out}"
         );
     }
     match condition {

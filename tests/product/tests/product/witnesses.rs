@@ -44,6 +44,31 @@ fn each_member_may_be_lost_and_only_a_witness_without_a_disk_is_replaced() {
 }
 
 #[test]
+fn no_empty_cluster_forms_after_a_power_cut_if_both_servers_lack_their_directories() {
+    Sim::test(|sim| {
+        two_and_a_witness(sim, &Spec::default());
+        set(sim, "key", "kept");
+        let restart = |has_disk| {
+            (1..=3).for_each(|id| sim.kill(id));
+            (1..=2).for_each(|id| sim.configure(id, |spec| spec.has_disk = has_disk));
+            (1..=3).for_each(|id| sim.start(id));
+        };
+        restart(false);
+        until_logged(sim, 3, "To start an empty cluster instead, delete this witness's data");
+        sim.sleep(10 * SECOND);
+        assert_eq!(sim.leader(), None);
+        restart(true);
+        assert_eq!(get(sim, leader_with(sim, 2), "key").unwrap(), "kept");
+
+        restart(false);
+        sim.kill(3);
+        sim.wipe(3);
+        sim.start(3);
+        assert_eq!(get(sim, leader_with(sim, 2), "key"), None);
+    });
+}
+
+#[test]
 fn sealed_datagrams_reach_a_witness_too() {
     Sim::test(|sim| {
         let keys = Keyring::new(&[Key::Member([1; 32])]);
