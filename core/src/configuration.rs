@@ -37,6 +37,15 @@ impl Member {
     pub const fn is_witness(&self) -> bool {
         self.sizes.is_witness()
     }
+
+    /// Whether it may be a microcontroller that holds data: its log has at most 1 MiB, and it is not
+    /// known to have a heap. Only its status can tell.
+    #[must_use]
+    pub fn may_be_small(&self) -> bool {
+        let has_heap = self.member.incarnation.has_long_commands();
+        let holds_data = self.member.has_incarnation() && !self.is_witness();
+        holds_data && !has_heap && self.sizes.log.bytes() <= 1 << 20
+    }
 }
 
 /// A member's voting role.

@@ -413,5 +413,5 @@ pub mod polling {
 /// Snapshots, command levels and the cluster's time, for a [`StateMachine`].
 pub mod state_machine {
     pub use crate::era::{Era, Moment, Time};
-    pub use crate::machine::{BadSnapshot, Full, Sink, Source};
+    pub use crate::machine::{BadSnapshot, FixedMemory, Full, Sink, SmallMembers, Source};
 }

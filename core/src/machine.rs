@@ -106,6 +106,20 @@ pub trait StateMachine {
         1
     }
 
+    /// The most that this machine can hold, if a command beyond that would stop its node. The node
+    /// reports it in its [status](crate::Health::fixed_memory).
+    fn fixed_memory(&self) -> Option<FixedMemory> {
+        None
+    }
+
+    /// Tells the machine what the other members can hold, so that as leader it refuses more. Like
+    /// [`admits`](Self::admits), it must not change the replicated state.
+    ///
+    /// Returns whether the machine now keeps within the limits of a small member.
+    fn fit(&mut self, _small: SmallMembers) -> bool {
+        false
+    }
+
     /// Advances cluster time before each entry is applied, from level 2 on. It is also called for
     /// entries without a command, and for duplicates.
     fn advance(&mut self, _moment: Moment) {}
@@ -145,6 +159,30 @@ pub trait StateMachine {
     fn errand(&mut self, _now: Time) -> Option<Self::Command<'_>> {
         None
     }
+}
+
+/// The capacity of a state machine that lives in fixed arrays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "defmt", derive(defmt::Format))]
+pub struct FixedMemory {
+    /// The number of items, such as keys.
+    pub items: u32,
+    /// Their total size.
+    pub bytes: u32,
+}
+
+/// What a node knows of the other members' [fixed memory](StateMachine::fixed_memory). The default
+/// means that none has any.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "defmt", derive(defmt::Format))]
+#[non_exhaustive]
+pub struct SmallMembers {
+    /// What fits all members that have reported a fixed memory.
+    pub least: Option<FixedMemory>,
+    /// Whether a member that [may be small](crate::Member::may_be_small) has not answered.
+    pub has_unknown: bool,
+    /// Whether such a member is being asked for the first time.
+    pub is_asking: bool,
 }
 
 /// A destination for a snapshot's bytes.

@@ -32,7 +32,7 @@ use rand_core::Rng;
 
 use crate::destination::Destination;
 use crate::log::Memory;
-use crate::machine::StateMachine;
+use crate::machine::{SmallMembers, StateMachine};
 use crate::raft::{
     BufferTooSmall, ClientRequest, Dropped, Output, ProposalFate, ProposeError, Raft, ReadError,
     ReadId, Reads, Received, Situation, Violation,
@@ -251,6 +251,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.pending.limit(limits.pending);
     }
 
+    /// Tells the state machine what the other members can hold; see [`StateMachine::fit`].
+    pub fn fit(&mut self, small: SmallMembers) -> bool {
+        self.machine.fit(small)
+    }
+
     /// See [`Raft::never_lead`].
     pub const fn never_lead(&mut self) {
         self.raft.never_lead();
@@ -395,6 +400,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         &mut self,
         command: &<P::Machine as StateMachine>::Command<'_>,
     ) -> Result<EntryId, ProposeError> {
+        if self.is_dead {
+            return Err(ProposeError::Failed);
+        }
         self.raft.set_room(self.storage.room());
         let Ok(level) = self.admit_level(command) else { return Err(ProposeError::NotReady) };
         // An entry that cannot be decoded would stop every member.
@@ -425,7 +433,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// # Errors
     /// [`ReadError`]; nothing has changed.
     pub fn read(&mut self) -> Result<ReadId, ReadError> {
-        self.raft.read()
+        if self.is_dead { Err(ReadError::Failed) } else { self.raft.read() }
+    }
+
+    /// Whether [`poll`](Self::poll) has reported an error that stops the node.
+    #[must_use]
+    pub const fn has_stopped(&self) -> bool {
+        self.is_dead
     }
 
     /// Returns the next event, or `None` when there is nothing to do.
@@ -579,6 +593,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             #[cfg(feature = "alloc")]
             has_bad_snapshot: self.has_bad_snapshot,
             version: Version::CURRENT,
+            fixed_memory: self.machine.fixed_memory(),
         });
         status.upgrade = self.upgrade();
         status

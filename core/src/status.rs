@@ -208,6 +208,10 @@ pub struct Health {
     /// Its version. On the wire this follows `has_bad_snapshot`.
     #[serde(skip)]
     pub(crate) version: Version,
+    /// See [`StateMachine::fixed_memory`](crate::StateMachine::fixed_memory). On the wire this
+    /// follows the version.
+    #[serde(skip)]
+    pub fixed_memory: Option<crate::FixedMemory>,
 }
 
 /// Credentials whose file has changed but cannot be loaded, so the node still uses the old ones.
@@ -263,7 +267,9 @@ impl Status {
         let (_machine, more) = next::<(Option<NodeId>, bool)>(more);
         // Only a small witness has no member table.
         let is_small_witness = status.limits.members.bound == 0;
-        health.version = match next(more).0 {
+        let (version, more) = next(more);
+        health.fixed_memory = next(more).0.flatten();
+        health.version = match version {
             Some(numbers) => Version::new(numbers),
             None if alarms.is_some() => Version::unnumbered(3),
             None if is_small_witness => Version::unnumbered(0),

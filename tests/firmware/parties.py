@@ -22,8 +22,6 @@ TARGET = os.environ.get("CARGO_TARGET_DIR")
 BUILT = pathlib.Path(TARGET or ROOT / "target") / "debug" / "coracle"
 PROGRAM = pathlib.Path(os.environ.get("CORACLE", BUILT))
 IMAGES = pathlib.Path(TARGET or ROOT / "target" / "firmware") / "thumbv7m-none-eabi" / "release"
-# What a board has room for, servers beside it must not exceed.
-ROOM = ("--sessions", "32", "--store-keys", "32", "--store-bytes", "2KiB")
 FLASH_BYTES = 80 << 10
 
 
@@ -31,7 +29,6 @@ class Party:
     """A member, which may have ended and be started again."""
 
     process: subprocess.Popen[str]
-    has_little_room = False
 
     def __init__(self, cluster: "Cluster", number: int, port: int) -> None:
         self.cluster = cluster
@@ -95,9 +92,8 @@ class Server(Party):
 
     def command(self) -> list[str]:
         peers = [word for it in self.others() for word in ("--peer", f"{it.id}={it.address}")]
-        room = ROOM if any(it.has_little_room for it in self.others()) else ()
         own = ["--id", str(self.id), "--listen", self.address]
-        return [str(PROGRAM), "node", *own, *peers, *room, *self.options()]
+        return [str(PROGRAM), "node", *own, *peers, *self.options()]
 
     def options(self) -> tuple[str, ...]:
         return ("--controlled", "--data-dir", str(self.cluster.folder / str(self.id)))
@@ -118,7 +114,6 @@ class Board(Party):
     """A microcontroller: QEMU's lm3s6965evb, whose flash is a file."""
 
     image = "networked-member"
-    has_little_room = True
     # Such as `-icount shift=10`, for one that takes a microsecond for each instruction.
     emulator: tuple[str, ...] = ()
     # A member that is off, in the same network as the board: nobody has its address there.
@@ -149,7 +144,6 @@ class Witness(Board):
     """One that votes, and holds nothing. Its leader is asked about it, since it answers no questions."""
 
     image = "networked-witness"
-    has_little_room = False
 
     def status(self) -> dict[str, Any]:
         for leader in (it.status() for it in self.others()):

@@ -117,7 +117,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         #[cfg(not(feature = "alloc"))]
         let servers = Trailing(with_health.then_some([0_u8; 3]));
         let version = Trailing(with_health.then_some(Version::CURRENT.numbers()));
-        let payload = (&status, health, upgrade, witness, crowding, host, alarms, servers, version);
+        // Only nodes that have one send it, which keeps the encoder out of the others' flash.
+        let memory = Trailing(self.machine.fixed_memory().filter(|_| with_health).map(Some));
+        let payload =
+            (&status, health, upgrade, witness, crowding, host, alarms, servers, version, memory);
         self.write_payload(asker, STATUS, &[], &payload, buffer)
     }
 

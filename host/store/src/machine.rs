@@ -18,7 +18,9 @@ mod uploads;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::{Duration, Instant};
 
-use coracle::{BadSnapshot, Era, Full, Moment, Sink, Source, StateMachine, Ticks, Time};
+use coracle::{
+    BadSnapshot, Era, Full, Moment, Sink, SmallMembers, Source, StateMachine, Ticks, Time,
+};
 use coracle_machines::{
     Affine, LIMIT_BYTES, Number, Refusal, TooLarge,
     store::{
@@ -60,7 +62,9 @@ pub struct Store {
     /// Local to this node, and not part of snapshots.
     init: Number<INIT_BYTES>,
     /// This node's configured capacity, which it replicates when it leads.
-    wanted: Capacity,
+    configured: Capacity,
+    /// What the other members can hold.
+    small: SmallMembers,
     era: Era,
     function: Affine<LIMIT_BYTES>,
     records: Records,
@@ -93,7 +97,8 @@ impl Store {
     pub fn new(init: Number<INIT_BYTES>, capacity: Capacity) -> Self {
         Self {
             init,
-            wanted: capacity,
+            configured: capacity,
+            small: SmallMembers::default(),
             era: Era::new(4, Ticks(1000)),
             function: Affine::new(),
             records: Records::default(),
@@ -161,15 +166,27 @@ impl Store {
 
     /// Whether a microcontroller may be a member. It has no memory for uploads or revisions, and
     /// would stop.
-    const fn may_have_small_member(&self) -> bool {
-        self.wanted.keys < MAX_LEASE_KEYS as u64 && self.wanted.bytes < MAX_VALUE_BYTES as u64
+    fn may_have_small_member(&self) -> bool {
+        self.small.least.is_some() || is_small(self.wanted())
+    }
+
+    /// The capacity that this node replicates when it leads: its own, or a smaller member's.
+    fn wanted(&self) -> Capacity {
+        let reported =
+            self.small.least.map(|it| Capacity { keys: it.items.into(), bytes: it.bytes.into() });
+        // A silent member may be the reason for the present capacity.
+        let present = Some(self.capacity).filter(|it| self.small.has_unknown && is_small(*it));
+        reported.into_iter().chain(present).fold(self.configured, |least, it| Capacity {
+            keys: least.keys.min(it.keys),
+            bytes: least.bytes.min(it.bytes),
+        })
     }
 
     /// Whether the writes in flight may exceed level 1, while this node is configured for more.
-    const fn outgrows_first_level(&self) -> bool {
+    fn outgrows_first_level(&self) -> bool {
         let Capacity { keys, bytes } = limits::FIRST_CAPACITY;
-        self.wanted.keys > keys && self.len() as u64 >= keys - keys / 16
-            || self.wanted.bytes > bytes && self.used_bytes() >= bytes - bytes / 16
+        self.wanted().keys > keys && self.len() as u64 >= keys - keys / 16
+            || self.wanted().bytes > bytes && self.used_bytes() >= bytes - bytes / 16
     }
 
     /// The last applied entry and its time. Right after a restore, only the era knows them.
@@ -190,6 +207,11 @@ impl Store {
             uploads: self.uploads.clone(),
         }
     }
+}
+
+/// Whether a microcontroller may have the memory for this capacity.
+const fn is_small(capacity: Capacity) -> bool {
+    capacity.keys < MAX_LEASE_KEYS as u64 && capacity.bytes < MAX_VALUE_BYTES as u64
 }
 
 impl StateMachine for Store {
@@ -308,10 +330,11 @@ impl StateMachine for Store {
         let restored = snapshot::read(source);
         let mut history = std::mem::take(&mut self.history);
         history.interrupt(self.era.moment().index.0);
-        let (init, wanted, era) = (self.init, self.wanted, self.era.clone());
+        let (init, configured, small) = (self.init, self.configured, self.small);
+        let era = self.era.clone();
         let exports = std::mem::take(&mut self.exports);
         let receipts = std::mem::take(&mut self.receipts);
-        *self = Self { era, history, exports, receipts, ..Self::new(init, wanted) };
+        *self = Self { era, history, exports, receipts, small, ..Self::new(init, configured) };
         let thawed = restored?;
         self.function = thawed.function;
         self.records = thawed.records;
@@ -334,6 +357,15 @@ impl StateMachine for Store {
 
     fn level_of(command: &Command<'_>) -> Option<u8> {
         if matches!(command, Command::Mvcc(mvcc::RAISE)) { Some(4) } else { command.level() }
+    }
+
+    fn fit(&mut self, small: SmallMembers) -> bool {
+        self.small = small;
+        self.may_have_small_member()
+    }
+
+    fn is_ready_for(&mut self, command: &Command<'_>) -> bool {
+        !(self.small.is_asking && matches!(command, Command::Piece { .. } | Command::Mvcc(_)))
     }
 
     fn admits(&mut self, command: &Command<'_>) -> bool {
@@ -360,7 +392,7 @@ impl StateMachine for Store {
         }
         let Capacity { keys, bytes } = limits::FIRST_CAPACITY;
         // Until the capacity is agreed, a smaller member would stop at commands that others accept.
-        let is_smaller = self.wanted.keys < keys || self.wanted.bytes < bytes;
+        let is_smaller = self.wanted().keys < keys || self.wanted().bytes < bytes;
         if is_smaller || self.is_cramped { 2 } else { 1 }
     }
 
@@ -397,7 +429,7 @@ impl StateMachine for Store {
         if !self.has_versions() {
             return None;
         }
-        if self.capacity != self.wanted || self.has_level_3 && self.renewals.has_unlogged() {
+        if self.capacity != self.wanted() || self.has_level_3 && self.renewals.has_unlogged() {
             return Some(Time(0));
         }
         let deadline = self.records.first_deadline().map(|(time, _)| *time);
@@ -413,8 +445,8 @@ impl StateMachine for Store {
         if self.next_errand().is_none_or(|next| next > now) {
             return None;
         }
-        if self.capacity != self.wanted {
-            return Some(Command::Limit(self.wanted));
+        if self.capacity != self.wanted() {
+            return Some(Command::Limit(self.wanted()));
         }
         self.errand.resize(MAX_OPERATIONS * VARINT_BYTES, 0);
         if self.has_level_3 && self.renewals.takeover.is_pending() {

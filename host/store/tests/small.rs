@@ -549,6 +549,31 @@ fn a_host_with_the_capacity_of_a_small_store_admits_no_uploads() {
 }
 
 #[test]
+fn a_host_keeps_within_the_memory_that_a_small_store_reports() {
+    let piece = Command::Piece { upload: 1, offset: 0, bytes: b"a" };
+    let (mut host, mut small) =
+        (Store::new(Number::ZERO, STANDARD_CAPACITY), coracle::SmallMembers::default());
+    (small.has_unknown, small.is_asking) = (true, true);
+    assert!(!host.fit(small) && !host.is_ready_for(&piece));
+    small.is_asking = false;
+    assert!(!host.fit(small) && host.is_ready_for(&piece) && host.admits(&piece));
+
+    small.least = Some(coracle::FixedMemory { items: 32, bytes: 2048 });
+    assert!(host.fit(small) && !host.admits(&piece) && host.wanted_level() == 2);
+    host.advance(Moment { index: Index(7), time: Time(0), level: 2 });
+    let capacity = Capacity { keys: 32, bytes: 2048 };
+    assert!(matches!(host.errand(Time(0)), Some(Command::Limit(it)) if it == capacity));
+    host.apply(Command::Limit(capacity));
+
+    // It has restarted, and the small member is off.
+    small.least = None;
+    assert!(host.fit(small) && !host.admits(&piece) && host.next_errand().is_none());
+    small.has_unknown = false;
+    assert!(!host.fit(small) && host.admits(&piece));
+    assert!(matches!(host.errand(Time(0)), Some(Command::Limit(STANDARD_CAPACITY))));
+}
+
+#[test]
 fn neither_admits_the_release_of_a_locks_lease() {
     let mut both = Both::new();
     (0..3).for_each(|_| both.take(&Step::Lease(5000)));

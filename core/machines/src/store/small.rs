@@ -9,7 +9,9 @@ mod snapshot;
 
 use core::marker::PhantomData;
 
-use coracle::{BadSnapshot, Era, Full, Index, Moment, Sink, Source, StateMachine, Ticks, Time};
+use coracle::{
+    BadSnapshot, Era, FixedMemory, Full, Index, Moment, Sink, Source, StateMachine, Ticks, Time,
+};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
@@ -37,7 +39,8 @@ use records::Record;
 ///
 /// Commands are refused according to a [`Capacity`] that all members share, not according to this
 /// member's memory. All members must start with the same one, and small stores should have the
-/// memory for it. From level 2 on, the leader replicates its own capacity.
+/// memory for it. From level 2 on, the leader replicates its own capacity. A host that leads
+/// asks small stores for their memory, and replicates no more than that.
 ///
 /// **A member with less memory than a command needs stops**, since its state would diverge. Its
 /// node fails with [`Violation::Level`](coracle::Violation::Level), and no client is told of a
@@ -296,6 +299,11 @@ where
     fn admits(&mut self, command: &Command<'_>) -> bool {
         command.lock_leases().for_each(|lease| self.protect(lease));
         !matches!(command, Command::Release(lease) if self.is_of_a_lock(*lease))
+    }
+
+    fn fixed_memory(&self) -> Option<FixedMemory> {
+        let [items, bytes] = [KEYS, BYTES].map(|it| u32::try_from(it).unwrap_or(u32::MAX));
+        Some(FixedMemory { items, bytes })
     }
 
     fn needs_copies(command: &Command<'_>) -> bool {

@@ -8,6 +8,7 @@ pub mod moving;
 pub mod other_cluster;
 pub mod promise;
 pub mod removal;
+pub mod small_members;
 pub mod witnesses;
 
 use std::io;
@@ -31,6 +32,7 @@ use moving::{Moving, hello};
 use other_cluster::OtherCluster;
 use promise::Promise;
 use removal::{Finding, Removal};
+use small_members::Fitting;
 use witnesses::Witnesses;
 
 /// The state machines that ask other nodes on the member's behalf.
@@ -41,6 +43,7 @@ pub struct Chores {
     pub founder: Founder,
     pub promise: Promise,
     beacons: Beacons,
+    fitting: Fitting,
     full_disk: FullDisk,
     removal: Removal,
     witnesses: Witnesses,
@@ -62,6 +65,7 @@ impl Chores {
             founder: Founder::new(inquiries.clone()),
             promise: Promise::NONE,
             beacons: Beacons::new(settings),
+            fitting: Fitting::new(settings.tables, inquiries.clone()),
             full_disk: FullDisk::new(settings.timing, inquiries.clone()),
             removal: Removal::new(settings, roster.listen, inquiries.clone()),
         }
@@ -96,6 +100,7 @@ impl<M: ThreadMachine> Member<M> {
         let network = self.environment.network();
         chores.moving.update(node, leader, contacts, network, now);
         chores.full_disk.update(node, contacts, now);
+        chores.fitting.update(node, contacts, now);
         chores.witnesses.update(node, contacts, now);
         chores.promise.update(node, now);
         let other = chores.other_cluster.take_sender();

@@ -1,6 +1,6 @@
 //! A member that holds the data, leads and serves clients, beside servers that run `coracle node`.
 //!
-//! They must be started with what this board has room for: `--sessions 32 --store-keys 32 --store-bytes 2KiB`.
+//! They ask it for its limits, and keep within them.
 #![no_std]
 #![no_main]
 

@@ -1,0 +1,133 @@
+//! Keeps the cluster within the memory of members that are microcontrollers.
+//!
+//! Every server asks, so that a new leader knows the limits even if the small member is down.
+
+use coracle::{FixedMemory, Member, MemberId, SmallMembers, StateMachine, TableLimits, Ticks};
+use log::info;
+
+use crate::inquiry::{BRIEFLY, Inquiries, Statuses, Task};
+use crate::member::contacts::Contacts;
+use crate::platform::HostNode;
+
+/// Asks the members that may be small for their limits, and passes those on to the node.
+pub struct Fitting {
+    inquiries: Inquiries,
+    /// The limits of this node's options.
+    tables: TableLimits,
+    members: Vec<(MemberId, Limits)>,
+    ask_at: Ticks,
+    statuses: Task<Statuses>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Limits {
+    Unasked,
+    /// The first inquiry is running.
+    Asked,
+    Unknown,
+    None,
+    Small {
+        memory: FixedMemory,
+        sessions: u32,
+    },
+}
+
+impl Fitting {
+    pub const fn new(tables: TableLimits, inquiries: Inquiries) -> Self {
+        Self { inquiries, tables, members: Vec::new(), ask_at: Ticks(0), statuses: Task::NONE }
+    }
+
+    pub fn update<M: StateMachine>(
+        &mut self,
+        node: &mut HostNode<M>,
+        contacts: &Contacts,
+        now: Ticks,
+    ) {
+        let had_any = !self.members.is_empty();
+        let (us, listed) = (node.raft().member(), &node.raft().configuration().members);
+        self.members.retain(|(known, _)| listed.iter().any(|it| it.member == *known));
+        for new in listed.iter().filter(|it| it.member.id != us.id && it.may_be_small()) {
+            if self.members.iter().all(|(known, _)| *known != new.member) {
+                self.members.push((new.member, Limits::Unasked));
+                self.ask_at = now;
+            }
+        }
+        if had_any || !self.members.is_empty() {
+            self.ask(node, contacts, now);
+            self.collect(now);
+            self.apply(node);
+        }
+    }
+
+    /// Asks small members again and again, because new firmware may have other limits.
+    fn ask<M: StateMachine>(&mut self, node: &HostNode<M>, contacts: &Contacts, now: Ticks) {
+        if now < self.ask_at || self.statuses.is_running() {
+            return;
+        }
+        self.ask_at = now.plus(KNOWN_INTERVAL);
+        let is_open = |it: &Member| {
+            self.members
+                .iter()
+                .any(|(known, limits)| *known == it.member && *limits != Limits::None)
+        };
+        let (asked, inquiries) = (contacts.others(node, is_open), self.inquiries.clone());
+        self.statuses = Task::new(async move { inquiries.statuses_of(&asked, BRIEFLY).await });
+        for (_, limits) in self.members.iter_mut().filter(|(_, it)| *it == Limits::Unasked) {
+            *limits = Limits::Asked;
+        }
+    }
+
+    fn collect(&mut self, now: Ticks) {
+        let Some(statuses) = self.statuses.poll() else { return };
+        for (member, limits) in &mut self.members {
+            let Some(status) = statuses.get(&member.id).filter(|it| it.member == *member) else {
+                if matches!(limits, Limits::Asked | Limits::Unknown) {
+                    *limits = Limits::Unknown;
+                    self.ask_at = self.ask_at.min(now.plus(UNKNOWN_INTERVAL));
+                }
+                continue;
+            };
+            let Some(memory) = status.health.and_then(|health| health.fixed_memory) else {
+                *limits = Limits::None;
+                continue;
+            };
+            let sessions = status.limits.sessions.bound;
+            let small = Limits::Small { memory, sessions };
+            if std::mem::replace(limits, small) != small {
+                info!(
+                    "Node {} limits the cluster to {} keys, {} bytes and {sessions} sessions",
+                    member.id, memory.items, memory.bytes
+                );
+            }
+        }
+    }
+
+    fn apply<M: StateMachine>(&self, node: &mut HostNode<M>) {
+        let (mut small, mut most) = (SmallMembers::default(), self.tables.sessions);
+        for (_, limits) in &self.members {
+            match *limits {
+                Limits::Unasked | Limits::Asked => {
+                    (small.has_unknown, small.is_asking) = (true, true);
+                }
+                Limits::Unknown => small.has_unknown = true,
+                Limits::None => {}
+                Limits::Small { memory, sessions } => {
+                    let FixedMemory { items, bytes } = small.least.unwrap_or(memory);
+                    let (items, bytes) = (items.min(memory.items), bytes.min(memory.bytes));
+                    small.least = Some(FixedMemory { items, bytes });
+                    most = most.min(usize::try_from(sessions).unwrap_or(usize::MAX));
+                }
+            }
+        }
+        if node.fit(small) && small.has_unknown {
+            // The silent member has had room for the sessions that are open.
+            most = most.min(node.session_count().max(FEWEST_SESSIONS));
+        }
+        node.limit(TableLimits { sessions: most, ..self.tables });
+    }
+}
+
+const UNKNOWN_INTERVAL: Ticks = Ticks(500_000);
+const KNOWN_INTERVAL: Ticks = Ticks(10_000_000);
+/// Every small member is assumed to have room for this many.
+const FEWEST_SESSIONS: usize = 4;
