@@ -2,18 +2,18 @@
 
 use core::ffi::{c_char, c_int, c_void};
 
-use coracle::{EntryId, Index, NodeId, ProposalFate, Sink, Source, Term, Ticks};
+use coracle::{EntryId, Index, NodeId, ProposalFate, ProposeError, Sink, Source, Term, Ticks};
 
 use crate::caller;
-use crate::errors::{Error, code};
+use crate::errors::{Code, Error, ExtendedError, code};
 use crate::event::{self, Event, Kind};
-use crate::flash::FlashOptions;
+use crate::flash::{FlashOptions, write_wear};
 use crate::keys::KeyData;
 use crate::machine::{SnapshotSink, SnapshotSource};
 use crate::member::{Auxiliary, Calls, Member};
 use crate::memory::NodeMemory;
 use crate::options::Options;
-use crate::sized::{self, write_struct};
+use crate::sized::{self, write_if_wanted, write_struct};
 use crate::start;
 use crate::status::Status;
 use crate::values::{Command, InlineBytes};
@@ -68,7 +68,7 @@ pub unsafe extern "C" fn coracle_start(
     options: *const Options,
 ) -> c_int {
     // SAFETY: as for this function.
-    code(unsafe { start::start(node, size, options) })
+    code(unsafe { NodeMemory::start(node, size, |node| start::start(node, options)) })
 }
 
 /// Starts a node from its flash.
@@ -83,7 +83,47 @@ pub unsafe extern "C" fn coracle_start_with_flash(
     flash: *const FlashOptions,
 ) -> c_int {
     // SAFETY: as for this function.
-    code(unsafe { start::start_with_flash(node, size, options, flash) })
+    code(unsafe {
+        NodeMemory::start(node, size, |node| start::start_with_flash(node, options, flash, None))
+    })
+}
+
+/// Starts a node from a ring of `bytes` in its flash.
+///
+/// # Safety
+/// As for [`coracle_start`].
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn coracle_start_with_ring(
+    node: *mut c_void,
+    size: usize,
+    options: *const Options,
+    flash: *const FlashOptions,
+    bytes: u32,
+) -> c_int {
+    // SAFETY: as for this function.
+    code(unsafe {
+        NodeMemory::start(node, size, |node| {
+            start::start_with_flash(node, options, flash, Some(bytes))
+        })
+    })
+}
+
+/// Writes the erases of the most worn page, and the time until it reaches `rated_erases`.
+///
+/// # Safety
+/// As for [`coracle_tell_time`]. `erases` and `life` must be null or writable.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn coracle_wear(
+    node: *mut NodeMemory,
+    rated_erases: u32,
+    uptime: u64,
+    erases: *mut u64,
+    life: *mut u64,
+) -> c_int {
+    // SAFETY: as for this function.
+    let wear = unsafe { NodeMemory::enter(node, |member, _| Ok(member.storage().wear())) };
+    // SAFETY: as for this function.
+    code(wear.map(|wear| unsafe { write_wear(wear, (rated_erases, uptime), erases, life) }))
 }
 
 /// Sets the current time.
@@ -145,7 +185,7 @@ pub unsafe extern "C" fn coracle_receive(
             })
         };
         // SAFETY: as for this function.
-        unsafe { NodeMemory::enter(node, act) }
+        unsafe { NodeMemory::enter_running(node, act) }
     };
     code(receive())
 }
@@ -190,6 +230,9 @@ fn next(
     if let Some(ended) = caller.as_mut().and_then(|caller| caller.ended(buffer)) {
         // SAFETY: as above.
         return Ok(Some(unsafe { Event::ended(&ended, node) }));
+    }
+    if member.storage_mut().take_warning() {
+        return Ok(Some(Event::warning(ExtendedError::SnapshotRoom)));
     }
     Ok(member.news().map(|_| Event::new(Kind::Changed)))
 }
@@ -251,7 +294,7 @@ pub unsafe extern "C" fn coracle_command(
             auxiliary.caller.as_mut().ok_or(Error::NotStarted)?.command(command)
         };
         // SAFETY: as for this function.
-        unsafe { NodeMemory::enter(node, act) }
+        unsafe { NodeMemory::enter_running(node, act) }
     };
     code(call())
 }
@@ -271,14 +314,18 @@ pub unsafe extern "C" fn coracle_propose(
     let propose = || {
         // SAFETY: as for this function.
         let command = Command(unsafe { sized::bytes(command, length) }?);
+        let act = |member: &mut Member, _: &mut Auxiliary| match member.propose(&command) {
+            Err(ProposeError::LogFull) if member.storage().is_outgrown() => Ok(None),
+            proposed => Ok(Some(proposed?)),
+        };
         // SAFETY: as for this function.
-        let entry = unsafe { NodeMemory::enter(node, |member, _| Ok(member.propose(&command)?)) }?;
+        let entry = unsafe { NodeMemory::enter(node, act) }?.ok_or(ExtendedError::SnapshotRoom)?;
         // SAFETY: as for this function.
         unsafe {
             write_if_wanted(entry.term.0, term);
             write_if_wanted(entry.index.0, index);
         }
-        Ok::<_, Error>(())
+        Ok::<_, Code>(())
     };
     code(propose())
 }
@@ -312,15 +359,6 @@ pub unsafe extern "C" fn coracle_read(node: *mut NodeMemory, read: *mut u64) -> 
     code(begun.map(|id| unsafe { write_if_wanted(id.0, read) }))
 }
 
-/// # Safety
-/// `to` must be null or writable.
-unsafe fn write_if_wanted(value: u64, to: *mut u64) {
-    if !to.is_null() {
-        // SAFETY: as for this function.
-        unsafe { to.write(value) };
-    }
-}
-
 /// Writes the status.
 ///
 /// # Safety
@@ -347,7 +385,7 @@ pub unsafe extern "C" fn coracle_transfer(node: *mut NodeMemory, to: u32) -> c_i
         member.transfer(Some(NodeId(to))).map(|_| ()).map_err(|_| Error::NotReady)
     };
     // SAFETY: as for this function.
-    code(unsafe { NodeMemory::enter(node, act) })
+    code(unsafe { NodeMemory::enter_running(node, act) })
 }
 
 /// Writes bytes to a snapshot.

@@ -61,7 +61,7 @@ macro_rules! errors {
 }
 
 errors! {
-    NotStarted = -1, "the node was not started, or failed to start";
+    NotStarted = -1, "the node was not started, failed to start, or was copied or moved since";
     InUse = -2, "the node is in use: a callback re-entered it, or two threads share it";
     Argument = -3, "a required pointer is null, or a length exceeds its capacity";
     NodeMemory = -4, "the node's memory is smaller than coracle_node_size(), or not aligned";
@@ -77,11 +77,11 @@ errors! {
     Setup = -16, "these options contradict each other";
     Shrunk = -17, "the log or the datagrams are smaller than when the node joined: restore the earlier sizes";
     Stored = -18, "the stored state is inconsistent";
-    FlashFailed = -20, "a flash callback failed, or a write did not read back";
-    FlashLayout = -21, "the flash layout is invalid: use whole pages, and a log above CORACLE_LOG_BYTES or two pages for a witness, and keep the sizes with which data was stored";
+    FlashFailed = -20, "the node has stopped: a flash callback failed, or a write did not read back; start it again";
+    FlashLayout = -21, "the flash layout is invalid: use whole pages, a log above CORACLE_LOG_BYTES, a ring of at least one layout or two pages for a witness, and keep the sizes with which data was stored";
     FlashForeign = -22, "the flash belongs to another node or cluster, and was not changed";
-    FlashDamaged = -23, "the flash is damaged, and was not changed: if a majority is healthy, erase it to rejoin";
-    FlashFull = -24, "the flash's log is full";
+    FlashDamaged = -23, "the node has stopped: the flash is damaged, and was not changed; if a majority is healthy, erase it to rejoin";
+    FlashFull = -24, "the node has stopped: the flash's log is full";
     Buffer = -30, "the buffer is smaller than a datagram";
     Dropped = -31, "the datagram was dropped: it is damaged, or not for this node";
     NotLeader = -40, "this node does not lead: coracle_status_of() names the leader, if one is known";
@@ -96,6 +96,7 @@ errors! {
     TooFewSessions = -52, "the node has stopped: other members have a larger CORACLE_SESSIONS";
     Fault = -53, "the node has stopped: an internal invariant was violated";
     @extended
+    SnapshotRoom = -47, "the state does not fit the snapshot area, or the snapshot callback failed: waiting does not help, enlarge the area";
     Keys = -60, "the keys are invalid: give one to three different ones, and member keys to a node or witness";
     Servers = -61, "the servers are invalid: give 1 to CORACLE_MEMBERS different addresses of up to CORACLE_ADDRESS_BYTES";
     Refused = -62, "the cluster refused the command or query, and nothing happened";

@@ -5,7 +5,7 @@ use core::ptr;
 
 use coracle::{EntryId, NodeId};
 
-use crate::errors::Error;
+use crate::errors::{Error, ExtendedError};
 use crate::sized::{self, Shared, write_struct};
 
 /// The kind of an event. Programs must ignore unknown kinds.
@@ -58,6 +58,9 @@ unsafe impl Shared for Event {
 }
 
 impl Event {
+    /// The kind `CORACLE_WARNING`. [`Kind`] is exhaustive, so it cannot take it.
+    pub const WARNING: u32 = 11;
+
     /// Tells the program to send to a member, or else to the address.
     pub(crate) const fn send(peer: Option<NodeId>, address: &[u8], datagram: &[u8]) -> Self {
         let event = match peer {
@@ -69,6 +72,10 @@ impl Event {
 
     pub(crate) const fn new(kind: Kind) -> Self {
         Self { kind: kind as u32, ..Self::ZERO }
+    }
+
+    pub(crate) const fn warning(error: ExtendedError) -> Self {
+        Self { kind: Self::WARNING, error: error.code(), ..Self::ZERO }
     }
 
     pub(crate) const fn at(kind: Kind, entry: EntryId) -> Self {

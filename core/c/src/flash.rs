@@ -4,12 +4,12 @@ use core::ffi::{c_int, c_void};
 use core::ops::Range;
 
 use coracle::{ClusterId, NodeId};
-use coracle_flash::{Identity, Layout};
+use coracle_flash::{Identity, Layout, Ring, Wear};
 use embedded_storage::nor_flash::{ErrorType, NorFlash, ReadNorFlash};
 
 use crate::capacities::{FLASH_PAGE_BYTES, FLASH_WORD_BYTES, LOG_BYTES};
 use crate::errors::{DriverFailed, Error};
-use crate::sized::Shared;
+use crate::sized::{Shared, write_if_wanted};
 
 type ReadCall = unsafe extern "C" fn(*mut c_void, u32, *mut c_void, usize) -> c_int;
 type WriteCall = unsafe extern "C" fn(*mut c_void, u32, *const c_void, usize) -> c_int;
@@ -54,8 +54,8 @@ impl FlashOptions {
         Layout { offset, log_bytes, snapshot_bytes, memory_bytes }
     }
 
-    pub(crate) fn driver(&self) -> Result<Driver, Error> {
-        self.driver_up_to(self.offset.saturating_add(self.layout().bytes()))
+    pub(crate) fn driver(&self, ring: &Ring) -> Result<Driver, Error> {
+        self.driver_up_to(self.offset.saturating_add(ring.bytes()))
     }
 
     /// A driver for this many pages from the offset on, and their range.
@@ -80,6 +80,24 @@ impl FlashOptions {
 pub(crate) const fn identity(options: &coracle::Options) -> Identity {
     let (cluster, id): (ClusterId, NodeId) = (options.cluster, options.id);
     Identity { cluster, id }
+}
+
+/// Writes the erases so far and the life that is left.
+///
+/// # Safety
+/// `erases` and `life` must be null or writable.
+pub(crate) unsafe fn write_wear(
+    wear: Option<Wear>,
+    (rated_erases, uptime): (u32, u64),
+    erases: *mut u64,
+    life: *mut u64,
+) {
+    let left = wear.and_then(|wear| wear.life(rated_erases, uptime));
+    // SAFETY: as for this function.
+    unsafe {
+        write_if_wanted(wear.map_or(0, |wear| wear.erases()), erases);
+        write_if_wanted(left.unwrap_or(u64::MAX), life);
+    }
 }
 
 /// The C program's callbacks.

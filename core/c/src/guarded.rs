@@ -28,13 +28,17 @@ impl<T, const MAGIC: u32> Guarded<T, MAGIC> {
         if this.is_null() || size < size_of::<Self>() || !this.is_aligned() {
             return Err(Error::NodeMemory.into());
         }
-        // SAFETY: it is large enough, aligned, and ours.
+        // SAFETY: it is large enough, aligned, and ours unless a callback has called us.
         unsafe {
-            (&raw mut (*this).state).write(0);
-            (&raw mut (*this).value).cast::<T>().write(make()?);
-            (&raw mut (*this).state).write(MAGIC);
+            let state = &raw mut (*this).state;
+            if state.read_volatile() == Self::IN_USE {
+                return Err(Error::InUse.into());
+            }
+            state.write(Self::IN_USE);
+            let made = make().map(|value| (&raw mut (*this).value).cast::<T>().write(value));
+            state.write(if made.is_ok() { MAGIC } else { 0 });
+            made
         }
-        Ok(())
     }
 
     /// Runs `act` with exclusive access to the value.

@@ -1,5 +1,6 @@
 //! The caller-provided memory of a node, and guarded access to it.
 
+use core::ffi::c_void;
 use core::mem::MaybeUninit;
 
 use coracle::Address;
@@ -15,6 +16,8 @@ use crate::values::InlineBytes;
 #[repr(C)]
 pub struct NodeMemory {
     state: State,
+    /// Where the node was started. A copy would still point there.
+    home: *mut Self,
     pub(crate) log: Log,
     pub(crate) flash: MaybeUninit<Flash<Driver>>,
     pub(crate) member: MaybeUninit<Member>,
@@ -35,22 +38,32 @@ const IDLE: State = 0x636f_7261;
 const IN_USE: State = 0x636c_6521;
 
 impl NodeMemory {
-    /// Marks the memory as holding no node.
+    /// Lets `build` construct a node in this memory. After an error of `build`, it holds none.
     ///
     /// # Safety
-    /// `node` must be writable.
-    pub(crate) unsafe fn clear(node: *mut Self) {
-        // SAFETY: guaranteed by the caller.
-        unsafe { (&raw mut (*node).state).write(0) };
-    }
-
-    /// Marks the memory as holding a node.
-    ///
-    /// # Safety
-    /// `log`, `member`, `event_data` and `auxiliary` must be initialised.
-    pub(crate) unsafe fn set(node: *mut Self) {
-        // SAFETY: guaranteed by the caller.
-        unsafe { (&raw mut (*node).state).write(IDLE) };
+    /// `memory` must be null, or valid for `size` bytes. If `build` succeeds, it must have
+    /// initialised `log`, `member`, `event_data` and `auxiliary`.
+    #[inline(always)]
+    pub(crate) unsafe fn start(
+        memory: *mut c_void,
+        size: usize,
+        build: impl FnOnce(*mut Self) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let node = memory.cast::<Self>();
+        if node.is_null() || size < size_of::<Self>() || !node.is_aligned() {
+            return Err(Error::NodeMemory);
+        }
+        // SAFETY: it is large enough and aligned, and ours unless a callback has called us.
+        unsafe {
+            if Self::state(node) == IN_USE {
+                return Err(Error::InUse);
+            }
+            (&raw mut (*node).state).write(IN_USE);
+            (&raw mut (*node).home).write(node);
+            let built = build(node);
+            (&raw mut (*node).state).write(if built.is_ok() { IDLE } else { 0 });
+            built
+        }
     }
 
     /// Runs `act` with exclusive access to the node.
@@ -68,8 +81,8 @@ impl NodeMemory {
         let (state, member, auxiliary) = unsafe {
             (&raw mut (*node).state, &raw mut (*node).member, &raw mut (*node).auxiliary)
         };
-        // SAFETY: any bit pattern is a valid number.
-        match unsafe { state.read() } {
+        // SAFETY: as for this function.
+        match unsafe { Self::state(node) } {
             IDLE => {}
             IN_USE => return Err(Error::InUse),
             _ => return Err(Error::NotStarted),
@@ -83,5 +96,33 @@ impl NodeMemory {
         // SAFETY: as above.
         unsafe { state.write(IDLE) };
         acted
+    }
+
+    /// Like [`enter`](Self::enter), but refuses a node that has stopped.
+    ///
+    /// # Safety
+    /// As for `enter`.
+    pub(crate) unsafe fn enter_running<T>(
+        node: *mut Self,
+        act: impl FnOnce(&mut Member, &mut Auxiliary) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let checked = |member: &mut Member, auxiliary: &mut Auxiliary| {
+            if member.has_stopped() { Err(Error::Stopped) } else { act(member, auxiliary) }
+        };
+        // SAFETY: as for this function.
+        unsafe { Self::enter(node, checked) }
+    }
+
+    /// The state, or zero in a copy.
+    ///
+    /// # Safety
+    /// `node` must be aligned memory of this size.
+    #[inline(never)]
+    unsafe fn state(node: *mut Self) -> State {
+        // SAFETY: any bit pattern is a valid number or pointer. C may not have written them.
+        let (state, home) = unsafe {
+            ((&raw const (*node).state).read_volatile(), (&raw const (*node).home).read_volatile())
+        };
+        if home == node { state } else { 0 }
     }
 }

@@ -108,3 +108,12 @@ pub(crate) unsafe fn space<'a>(
     // SAFETY: guaranteed by the caller.
     Ok(unsafe { core::slice::from_raw_parts_mut(to.cast(), length) })
 }
+
+/// # Safety
+/// `to` must be null or writable.
+pub(crate) unsafe fn write_if_wanted(value: u64, to: *mut u64) {
+    if !to.is_null() {
+        // SAFETY: as for this function.
+        unsafe { to.write(value) };
+    }
+}

@@ -1,12 +1,11 @@
 //! Constructs a node in place, in memory provided by C.
 
-use core::ffi::c_void;
 use core::mem::MaybeUninit;
 
-use coracle::{Checksum, NodeId, Raft, RaftOf, VolatileSnapshots};
-use coracle_flash::Flash;
+use coracle::{Checksum, NodeId, Raft, RaftOf};
+use coracle_flash::{Flash, Ring};
 
-use crate::capacities::MEMBERS;
+use crate::capacities::{DATAGRAM_BYTES, MEMBERS};
 use crate::errors::Error;
 use crate::flash::{FlashOptions, identity};
 use crate::machine::Machine;
@@ -21,15 +20,12 @@ use crate::values::InlineBytes;
 /// Starts a node without durable storage.
 ///
 /// # Safety
-/// As documented for `coracle_start` in the header.
+/// `node` must be a node's memory, with no live references into it. The options must be as the
+/// header describes.
 #[inline(never)]
-pub(crate) unsafe fn start(
-    memory: *mut c_void,
-    size: usize,
-    options: *const Options,
-) -> Result<(), Error> {
+pub(crate) unsafe fn start(node: *mut NodeMemory, options: *const Options) -> Result<(), Error> {
     // SAFETY: as for this function.
-    let (node, options) = unsafe { (empty(memory, size)?, read_struct(options)?) };
+    let options = unsafe { read_struct(options) }?;
     let core = options.for_core()?;
     let (random, machine) = (options.random()?, options.machine()?);
     let mut space = [NodeId(0); MEMBERS];
@@ -40,33 +36,53 @@ pub(crate) unsafe fn start(
     // SAFETY: the options state this length, and the node now owns the memory.
     let areas: &'static mut [u8] =
         unsafe { sized::space(options.snapshots, options.snapshots_size) }?;
-    let half = areas.len() / 2;
-    let (kept, staged) = areas.split_at_mut_checked(half).unwrap_or_default();
     // SAFETY: the memory is ours, and nobody refers to it yet.
     let log = unsafe { clean_log(node) };
-    let store = Store::Memory(VolatileSnapshots::new(kept, staged));
+    let store = Store::in_memory(areas);
     // SAFETY: as above.
     let place = unsafe { place(node, &core, random) };
     put(place, Raft::new(&core, others, log, random, Checksum), store, machine)?;
-    // SAFETY: all fields are initialised.
-    unsafe { NodeMemory::set(node) };
     Ok(())
 }
 
-/// Starts a node from its flash.
+/// Starts a node from a ring of `bytes` in its flash, or else from one layout.
 ///
 /// # Safety
-/// As documented for `coracle_start_with_flash` in the header.
-#[inline(never)]
+/// As for [`start`], and `flash` must be as the header describes.
 pub(crate) unsafe fn start_with_flash(
-    memory: *mut c_void,
-    size: usize,
+    node: *mut NodeMemory,
     options: *const Options,
     flash: *const FlashOptions,
+    bytes: Option<u32>,
 ) -> Result<(), Error> {
     // SAFETY: as for this function.
-    let (node, options, flash) =
-        unsafe { (empty(memory, size)?, read_struct(options)?, read_struct(flash)?) };
+    let (options, flash) = unsafe { (read_struct(options)?, read_struct(flash)?) };
+    let ring =
+        bytes.map_or_else(|| flash.layout().into(), |bytes| Ring::new(flash.layout(), bytes));
+    // SAFETY: as for this function.
+    let resume = |buffer: &mut [u8]| unsafe { resume(node, &options, (&flash, ring), buffer) };
+    // SAFETY: the options state this length, and nothing else uses the buffer until we return.
+    match unsafe { sized::space(flash.buffer, flash.buffer_size) } {
+        Ok(buffer) if buffer.len() >= options.datagram as usize => resume(buffer),
+        _ => with_buffer_on_stack(resume),
+    }
+}
+
+/// Kept out of line, so that programs that lend a buffer do not need the stack for it.
+#[inline(never)]
+fn with_buffer_on_stack<T>(act: impl FnOnce(&mut [u8]) -> T) -> T {
+    act(&mut [0; DATAGRAM_BYTES])
+}
+
+/// # Safety
+/// As for [`start`].
+#[inline(never)]
+unsafe fn resume(
+    node: *mut NodeMemory,
+    options: &Options,
+    (flash, ring): (&FlashOptions, Ring),
+    buffer: &mut [u8],
+) -> Result<(), Error> {
     let core = options.for_core()?;
     let (random, machine) = (options.random()?, options.machine()?);
     let mut space = [NodeId(0); MEMBERS];
@@ -74,36 +90,18 @@ pub(crate) unsafe fn start_with_flash(
     if machine.snapshot.is_none() {
         return Err(Error::Callback);
     }
-    // SAFETY: the options state this length, and nothing else uses the buffer until we return.
-    let buffer = unsafe { sized::space(flash.buffer, flash.buffer_size) }?;
-    let opened = Flash::open(flash.driver()?, flash.layout(), identity(&core))?;
+    let opened = Flash::open_ring(flash.driver(&ring)?, ring, identity(&core))?;
     // SAFETY: the memory is ours, and nobody refers to it yet.
     let (log, flash) = unsafe { (clean_log(node), (*node).flash.write(opened)) };
     // SAFETY: as above.
     let place = unsafe { place(node, &core, random) };
     let started = flash.start(&core, others, (log, random, Checksum), buffer);
     let snapshot = flash.recovered().and_then(|recovered| recovered.snapshot);
-    let member = put(place, started, Store::Flash(flash), machine)?;
+    let member = put(place, started, Store::in_flash(flash), machine)?;
     if let Some(snapshot) = snapshot {
         member.restore_kept(snapshot.length)?;
     }
-    // SAFETY: all fields are initialised.
-    unsafe { NodeMemory::set(node) };
     Ok(())
-}
-
-/// Checks that the memory can hold a node, and marks it empty.
-///
-/// # Safety
-/// `memory` must be null, or valid for `size` bytes.
-unsafe fn empty(memory: *mut c_void, size: usize) -> Result<*mut NodeMemory, Error> {
-    let node = memory.cast::<NodeMemory>();
-    if node.is_null() || size < size_of::<NodeMemory>() || !node.is_aligned() {
-        return Err(Error::NodeMemory);
-    }
-    // SAFETY: it is large enough and aligned.
-    unsafe { NodeMemory::clear(node) };
-    Ok(node)
 }
 
 /// Zeroes the log's memory in place.

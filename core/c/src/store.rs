@@ -4,16 +4,81 @@ use coracle::{
     Contents, HardState, Persisted, Place, Receipt, SaveOutcome, Saving, Snapshot, SnapshotName,
     Staging, Storage, VolatileSnapshots, Write,
 };
-use coracle_flash::FlashError;
+use coracle_flash::{Flash, FlashError, Wear};
 
 use crate::errors::DriverFailed;
+use crate::flash::Driver;
 
 /// A node's storage.
-pub(crate) enum Store {
+pub(crate) struct Store {
+    medium: Medium,
+    fit: Fit,
+    /// Whether it has space for snapshots at all. Without, a refused one is normal.
+    has_areas: bool,
+}
+
+enum Medium {
     /// Two snapshot areas, possibly empty. Nothing survives a restart.
     Memory(VolatileSnapshots<&'static mut [u8]>),
     /// A trait object, so that programs without flash do not link its code.
-    Flash(&'static mut dyn Storage<Error = Failure>),
+    Flash(&'static mut dyn Durable),
+}
+
+/// Whether the last snapshot, this node's or the leader's, fitted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fit {
+    Fits,
+    Unreported,
+    Reported,
+}
+
+trait Durable: Storage<Error = Failure> {
+    fn wear(&self) -> Wear;
+}
+
+impl Durable for Flash<Driver> {
+    fn wear(&self) -> Wear {
+        self.wear()
+    }
+}
+
+impl Store {
+    /// Keeps two snapshots in this memory.
+    pub(crate) fn in_memory(areas: &'static mut [u8]) -> Self {
+        let half = areas.len() / 2;
+        let (kept, staged) = areas.split_at_mut_checked(half).unwrap_or_default();
+        let medium = Medium::Memory(VolatileSnapshots::new(kept, staged));
+        Self { medium, fit: Fit::Fits, has_areas: half > 0 }
+    }
+
+    pub(crate) fn in_flash(flash: &'static mut Flash<Driver>) -> Self {
+        Self { medium: Medium::Flash(flash), fit: Fit::Fits, has_areas: true }
+    }
+
+    pub(crate) fn wear(&self) -> Option<Wear> {
+        let Medium::Flash(flash) = &self.medium else { return None };
+        Some(flash.wear())
+    }
+
+    /// Whether a full log stays full, because only a snapshot can make room and none fits.
+    pub(crate) fn is_outgrown(&self) -> bool {
+        self.fit != Fit::Fits && self.is_durable()
+    }
+
+    /// Returns true once after snapshots have ceased to fit.
+    pub(crate) fn take_warning(&mut self) -> bool {
+        let is_due = self.fit == Fit::Unreported;
+        if is_due {
+            self.fit = Fit::Reported;
+        }
+        is_due
+    }
+
+    fn on_no_room(&mut self) {
+        if self.fit == Fit::Fits {
+            self.fit = Fit::Unreported;
+        }
+    }
 }
 
 pub(crate) type Failure = FlashError<DriverFailed>;
@@ -21,9 +86,9 @@ pub(crate) type Failure = FlashError<DriverFailed>;
 /// Forwards a call to either storage. Memory never fails.
 macro_rules! either {
     ($store:expr, $medium:ident => $call:expr) => {
-        match $store {
-            Store::Memory($medium) => $call.map_err(|never| match never {}),
-            Store::Flash($medium) => $call,
+        match &mut $store.medium {
+            Medium::Memory($medium) => $call.map_err(|never| match never {}),
+            Medium::Flash($medium) => $call,
         }
     };
 }
@@ -32,13 +97,13 @@ impl Storage for Store {
     type Error = Failure;
 
     fn is_durable(&self) -> bool {
-        matches!(self, Self::Flash(_))
+        matches!(self.medium, Medium::Flash(_))
     }
 
     fn room(&self) -> usize {
-        match self {
-            Self::Memory(_) => usize::MAX,
-            Self::Flash(flash) => flash.room(),
+        match &self.medium {
+            Medium::Memory(_) => usize::MAX,
+            Medium::Flash(flash) => flash.room(),
         }
     }
 
@@ -51,7 +116,13 @@ impl Storage for Store {
         snapshot: &Snapshot<'_>,
         contents: Contents<'_>,
     ) -> Result<Saving, Failure> {
-        either!(self, medium => medium.save_snapshot(snapshot, contents))
+        let saving = either!(self, medium => medium.save_snapshot(snapshot, contents))?;
+        match saving {
+            Saving::Done(SaveOutcome::Kept(_)) => self.fit = Fit::Fits,
+            Saving::Done(SaveOutcome::NoRoom) if self.has_areas => self.on_no_room(),
+            Saving::Done(SaveOutcome::NoRoom) | Saving::Submitted => {}
+        }
+        Ok(saving)
     }
 
     fn read_snapshot(&mut self, place: Place, offset: u64, into: &mut [u8]) -> Result<(), Failure> {
@@ -59,10 +130,15 @@ impl Storage for Store {
     }
 
     fn stage(&mut self, name: SnapshotName, offset: u64, bytes: &[u8]) -> Result<Staging, Failure> {
-        either!(self, medium => medium.stage(name, offset, bytes))
+        let staging = either!(self, medium => medium.stage(name, offset, bytes))?;
+        if staging == Staging::NoRoom {
+            self.on_no_room();
+        }
+        Ok(staging)
     }
 
     fn install(&mut self, snapshot: &Snapshot<'_>, receipt: Receipt) -> Result<Persisted, Failure> {
+        self.fit = Fit::Fits;
         either!(self, medium => medium.install(snapshot, receipt))
     }
 

@@ -9,7 +9,7 @@ use heapless::Vec;
 use crate::capacities::MEMBERS;
 use crate::errors::{Error, code};
 use crate::event::{self, Event, Kind};
-use crate::flash::{Driver, FlashOptions, identity};
+use crate::flash::{Driver, FlashOptions, identity, write_wear};
 use crate::guarded::Guarded;
 use crate::keys::KeyData;
 use crate::options::{Options, Random};
@@ -109,6 +109,25 @@ pub unsafe extern "C" fn coracle_witness_spare_flash(
     };
     // SAFETY: as for this function.
     code(unsafe { Memory::enter(witness.cast(), act) })
+}
+
+/// Like `coracle_wear`, for a witness.
+///
+/// # Safety
+/// As for [`coracle_witness_spare_flash`]. `erases` and `life` must be null or writable.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn coracle_witness_wear(
+    witness: *mut WitnessMemory,
+    rated_erases: u32,
+    uptime: u64,
+    erases: *mut u64,
+    life: *mut u64,
+) -> c_int {
+    let act = |(voter, _): &mut (Voter, Sealing)| Ok(voter.vote.as_ref().map(LastRecord::wear));
+    // SAFETY: as for this function.
+    let wear = unsafe { Memory::enter(witness.cast(), act) };
+    // SAFETY: as for this function.
+    code(wear.map(|wear| unsafe { write_wear(wear, (rated_erases, uptime), erases, life) }))
 }
 
 /// Sets the current time.
@@ -230,6 +249,10 @@ impl Voter {
                     return Ok(Some(Event::send(peer, self.address.as_bytes(), datagram)));
                 }
                 None => {
+                    // An erase can take seconds, so do not leave it to an election.
+                    if let Some(vote) = self.vote.as_mut().filter(|_| self.witness.is_spare()) {
+                        vote.erase_ahead()?;
+                    }
                     let now = (self.witness.leader(), self.witness.hard_state().term);
                     let has_changed = core::mem::replace(&mut self.reported, now) != now;
                     return Ok(has_changed.then_some(Event::new(Kind::Changed)));

@@ -2,6 +2,8 @@
 
 #![allow(unsafe_code, reason = "these are functions for C")]
 
+#[path = "node/flash.rs"]
+mod flash;
 mod support;
 
 use core::ffi::{CStr, c_int, c_void};
@@ -116,6 +118,43 @@ fn a_callback_that_uses_its_own_node_is_refused() {
     program.start(&options).unwrap();
     let event = program.applied(&[1]);
     assert_eq!(event, Error::InUse.code().to_ne_bytes());
+}
+
+#[test]
+fn a_callback_cannot_start_its_own_node() {
+    struct Restart(*mut NodeMemory, Options);
+    unsafe extern "C" fn apply(
+        context: *mut c_void,
+        _: *const c_void,
+        _: usize,
+        response: *mut c_void,
+        _: usize,
+    ) -> usize {
+        let Restart(node, options) = unsafe { &*context.cast::<Restart>() };
+        let status = unsafe { coracle_start(node.cast(), coracle_node_size(), options) };
+        unsafe { response.cast::<c_int>().write_unaligned(status) };
+        size_of::<c_int>()
+    }
+    let program = Program::new();
+    let mut restart = Restart(program.node(), program.options());
+    let mut options = program.options();
+    options.context = (&raw mut restart).cast();
+    options.apply = Some(apply);
+    program.start(&options).unwrap();
+    for _still_running in 0..2 {
+        assert_eq!(program.applied(&[1]), Error::InUse.code().to_ne_bytes());
+    }
+}
+
+#[test]
+fn a_copy_of_a_node_counts_as_not_started() {
+    let (program, copy) = (Program::new(), Program::new());
+    program.start(&program.options()).unwrap();
+    unsafe { ptr::copy_nonoverlapping(program.node(), copy.node(), 1) };
+    assert_eq!(unsafe { coracle_tell_time(copy.node(), 1) }, Error::NotStarted.code());
+    program.commit(1);
+    copy.start(&copy.options()).unwrap();
+    copy.commit(1);
 }
 
 #[test]

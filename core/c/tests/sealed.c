@@ -273,6 +273,19 @@ static void keys_are_rotated_while_commands_run(void) {
         }
 }
 
+/* After a start, the next write needs a new page. */
+static void the_witness_erases_ahead(void) {
+    uint64_t before, after, life;
+    int starts;
+    assert(!coracle_witness_wear(&witness, 10000, 1, &before, NULL));
+    for (starts = 0; starts < 2; starts++) {
+        assert(!start(WITNESS, 2) && !seal(WITNESS, keys + 1, 1));
+        run(3000);
+    }
+    assert(!coracle_witness_wear(&witness, 10000, 3000, &after, &life));
+    assert(after == before + 1 && life == UINT64_MAX);
+}
+
 static void the_witness_votes_and_remembers(void) {
     coracle_status before = witness_status(), after;
     parties[before.leader].is_up = 0;
@@ -314,6 +327,7 @@ int main(void) {
     a_new_client_needs_no_retry();
     a_client_without_the_key_gets_nothing();
     keys_are_rotated_while_commands_run();
+    the_witness_erases_ahead();
     the_witness_votes_and_remembers();
     a_witness_that_cannot_write_is_silent();
     return 0;

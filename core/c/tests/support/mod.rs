@@ -24,14 +24,20 @@ pub struct Program {
 pub struct Machine {
     pub sum: u64,
     pub restored: u32,
+    /// The zeros that it appends to a snapshot.
+    pub ballast: usize,
     random: seeded::Random,
 }
 
 impl Program {
     pub fn new() -> Self {
+        Self::with_seed(7)
+    }
+
+    pub fn with_seed(seed: u64) -> Self {
         let node = unsafe { alloc_zeroed(layout()) }.cast();
         let machine = Box::into_raw(Box::new(Machine {
-            random: seeded::Random::new(7),
+            random: seeded::Random::new(seed),
             ..Machine::default()
         }));
         Self { node, machine, now: Cell::new(0) }
@@ -43,6 +49,10 @@ impl Program {
 
     pub fn machine(&self) -> Machine {
         unsafe { (*self.machine).clone() }
+    }
+
+    pub fn set_ballast(&self, ballast: usize) {
+        unsafe { (*self.machine).ballast = ballast };
     }
 
     /// Those of a cluster of one.
@@ -65,12 +75,7 @@ impl Program {
 
     pub fn start_with_flash(&self, options: &Options, flash: &mut Flash) -> Result<(), Error> {
         let mut buffer = [0_u8; DATAGRAM_BYTES];
-        let mut driver = unsafe { core::mem::zeroed::<FlashOptions>() };
-        unsafe { coracle_flash_fill(&mut driver, size_of::<FlashOptions>()) };
-        driver.context = core::ptr::from_mut(flash).cast();
-        driver.read = Some(read);
-        driver.write = Some(write);
-        driver.erase = Some(erase);
+        let mut driver = flash.driver();
         (driver.buffer, driver.buffer_size) = (buffer.as_mut_ptr().cast(), buffer.len());
         let size = coracle_node_size();
         result(unsafe { coracle_start_with_flash(self.node.cast(), size, options, &driver) })
@@ -99,20 +104,23 @@ impl Program {
         }
     }
 
+    /// Polls until nothing is left, and returns the events or the first error.
+    pub fn drain(&self) -> Result<Vec<Event>, c_int> {
+        std::iter::from_fn(|| self.next(&mut [0; DATAGRAM_BYTES]).transpose()).collect()
+    }
+
     fn poll(&self, kind: Kind) -> Option<Event> {
-        let mut buffer = [0_u8; DATAGRAM_BYTES];
-        loop {
-            let mut event = unsafe { core::mem::zeroed::<Event>() };
-            let (space, size) = (buffer.as_mut_ptr().cast(), buffer.len());
-            let status = unsafe {
-                coracle_poll_into(self.node, space, size, &mut event, size_of::<Event>())
-            };
-            match status {
-                0 => return None,
-                1 if event.kind == kind as u32 => return Some(event),
-                1 => {}
-                error => panic!("{:?}", Error::text(error)),
-            }
+        let next = || self.next(&mut [0; DATAGRAM_BYTES]).map_err(Error::text).unwrap();
+        std::iter::from_fn(next).find(|event| event.kind == kind as u32)
+    }
+
+    fn next(&self, buffer: &mut [u8]) -> Result<Option<Event>, c_int> {
+        let mut event = unsafe { core::mem::zeroed::<Event>() };
+        let (space, size) = (buffer.as_mut_ptr().cast(), buffer.len());
+        match unsafe { coracle_poll_into(self.node, space, size, &mut event, size_of::<Event>()) } {
+            0 => Ok(None),
+            1 => Ok(Some(event)),
+            error => Err(error),
         }
     }
 
@@ -149,6 +157,25 @@ impl Program {
         }
         panic!("the node does not lead");
     }
+}
+
+/// Runs the members with ids from 1 for some milliseconds, and returns their warnings.
+pub fn run(programs: &[Program], milliseconds: u64) -> Vec<(u32, c_int)> {
+    let (mut warnings, mut buffer) = (Vec::new(), [0_u8; DATAGRAM_BYTES]);
+    for (id, program) in (0..milliseconds).flat_map(|_| (1..).zip(programs)) {
+        program.now.set(program.now.get() + 1);
+        assert_eq!(unsafe { coracle_tell_time(program.node, program.now.get()) }, 0);
+        while let Some(event) = program.next(&mut buffer).unwrap() {
+            if event.kind == Event::WARNING {
+                warnings.push((id, event.error));
+            } else if event.kind == Kind::SendToPeer as u32
+                && let Some(to) = programs.get(event.peer as usize - 1)
+            {
+                unsafe { coracle_receive(to.node, core::ptr::null(), 0, event.data, event.length) };
+            }
+        }
+    }
+    warnings
 }
 
 impl Drop for Program {
@@ -191,7 +218,8 @@ unsafe extern "C" fn apply(
 
 unsafe extern "C" fn snapshot(context: *mut c_void, sink: *mut SnapshotSink<'_>) -> c_int {
     let machine = unsafe { &*context.cast::<Machine>() };
-    unsafe { coracle_write(sink, (&raw const machine.sum).cast(), 8) }
+    let bytes = [&machine.sum.to_ne_bytes()[..], &vec![0; machine.ballast]].concat();
+    unsafe { coracle_write(sink, bytes.as_ptr().cast(), bytes.len()) }
 }
 
 unsafe extern "C" fn restore(context: *mut c_void, source: *mut SnapshotSource<'_>) -> c_int {
@@ -203,13 +231,34 @@ unsafe extern "C" fn restore(context: *mut c_void, source: *mut SnapshotSource<'
 /// Flash that may only be programmed from ones to zeros.
 pub struct Flash {
     bytes: Vec<u8>,
+    /// How often each page was erased.
+    pub erases: Vec<u64>,
     pub is_broken: bool,
 }
 
 impl Flash {
     pub fn new() -> Self {
         let log = (2 * LOG_BYTES + 512).next_multiple_of(FLASH_PAGE_BYTES);
-        Self { bytes: vec![0xff; 2 * (log + FLASH_PAGE_BYTES)], is_broken: false }
+        Self::of(2 * (log + FLASH_PAGE_BYTES))
+    }
+
+    pub fn of(bytes: usize) -> Self {
+        Self {
+            bytes: vec![0xff; bytes],
+            erases: vec![0; bytes / FLASH_PAGE_BYTES],
+            is_broken: false,
+        }
+    }
+
+    /// The default options with its callbacks, and without a buffer.
+    pub fn driver(&mut self) -> FlashOptions {
+        let mut driver = unsafe { core::mem::zeroed::<FlashOptions>() };
+        unsafe { coracle_flash_fill(&mut driver, size_of::<FlashOptions>()) };
+        driver.context = core::ptr::from_mut(self).cast();
+        driver.read = Some(read);
+        driver.write = Some(write);
+        driver.erase = Some(erase);
+        driver
     }
 
     fn range(&mut self, from: u32, length: usize) -> &mut [u8] {
@@ -247,5 +296,6 @@ unsafe extern "C" fn write(
 unsafe extern "C" fn erase(context: *mut c_void, from: u32, length: u32) -> c_int {
     let flash = unsafe { &mut *context.cast::<Flash>() };
     flash.range(from, usize::try_from(length).unwrap()).fill(0xff);
+    flash.erases[from as usize / FLASH_PAGE_BYTES] += 1;
     c_int::from(flash.is_broken)
 }

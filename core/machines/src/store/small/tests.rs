@@ -130,3 +130,37 @@ fn says_that_nothing_has_changed_since() {
     assert_eq!(store.query(&since(6)), none);
     assert_eq!(store.query(&since(7)), none);
 }
+
+/// The table for clients in docs/embed/c.md.
+#[test]
+fn the_manual_for_c_shows_the_right_bytes() {
+    extern crate std;
+    use std::{format, string::String};
+
+    fn hex(value: &impl serde::Serialize) -> String {
+        let mut space = [0; 32];
+        let bytes = postcard::to_slice(value, &mut space).unwrap();
+        format!(
+            "`{}`",
+            bytes.iter().map(|it| format!("{it:02x}")).collect::<std::vec::Vec<_>>().join(" ")
+        )
+    }
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/embed/c.md");
+    let page = std::fs::read_to_string(page).unwrap();
+    let mut store = store(ROOM);
+    let (set, delete) = (set(b"lamp", b"on"), Command::Delete { key: b"lamp" });
+    let get = Query::Get(crate::Key::from_slice(b"lamp").unwrap());
+    let rows = [
+        format!("{} | {} |", hex(&set), hex(&store.apply(set))),
+        format!("{} | {}, or", hex(&get), hex(&store.query(&get))),
+        format!(
+            "{} | {}, or {}",
+            hex(&delete),
+            hex(&store.apply(delete)),
+            hex(&store.apply(delete))
+        ),
+        format!(", or {} if it is not set", hex(&store.query(&get))),
+    ];
+    rows.iter().for_each(|row| assert!(page.contains(row), "{row}"));
+    assert!(hex(&Response::Refused(Refusal::OutOfSpace)).starts_with("`03"));
+}
