@@ -11,18 +11,21 @@ use rand_core::{Rng, SeedableRng};
 use crate::command::{self, Command, HELP};
 use crate::line::Line;
 use crate::settings::Settings;
+use crate::silence::Remedy;
 use crate::status::{self, Link, Network, field, optional};
-use crate::storage::{Chip, Fault, Storage};
+use crate::storage::{Chip, Fault, Rating, Storage, Vote};
 use crate::voter::Voter;
 
 /// A witness that is configured over a serial port. A tick is a millisecond.
 ///
 /// In a loop: set the time and the network's state, pass in serial input and datagrams,
-/// [`flush`](Self::flush), and apply any change of the [`settings`](Self::settings) to the network.
+/// [`flush`](Self::flush), apply any change of the [`settings`](Self::settings) to the network, and
+/// carry out any [`remedy`](Self::remedy).
 pub struct Board<'c, F, R> {
     storage: Storage<'c, F>,
     random: R,
     has_wifi: bool,
+    rating: Option<Rating>,
     network: Network,
     now: Ticks,
     line: Line,
@@ -49,6 +52,7 @@ impl<'c, F: NorFlash, R: Rng + SeedableRng> Board<'c, F, R> {
             storage: Storage::new(chip, pages),
             random,
             has_wifi,
+            rating: None,
             network: Network::default(),
             now,
             line: Line::default(),
@@ -77,6 +81,17 @@ impl<'c, F: NorFlash, R: Rng + SeedableRng> Board<'c, F, R> {
     /// Sets the network's state, which `status` and the LED show.
     pub const fn tell_network(&mut self, network: Network) {
         self.network = network;
+    }
+
+    /// Sets the flash's rating. `status` then shows the erase time and the wear.
+    pub const fn tell_rating(&mut self, rating: Rating) {
+        self.rating = Some(rating);
+    }
+
+    /// What to do because the board has heard nothing for long; see [`Silence`](crate::Silence). A
+    /// reset causes no wear, since a board erases nothing until it hears a server.
+    pub fn remedy(&mut self) -> Option<Remedy> {
+        self.voter.as_mut()?.silence.poll(self.now)
     }
 
     /// Handles a byte from the serial port. Nothing is echoed.
@@ -247,6 +262,14 @@ impl<'c, F: NorFlash, R: Rng + SeedableRng> Board<'c, F, R> {
         optional(out, "leader", self.leader().map(|id| id.0))?;
         optional(out, "term", hard.map(|hard| hard.term.0))?;
         optional(out, "incarnation", hard.map(|hard| hard.incarnation.0))?;
+        if let Some(rating) = self.rating {
+            let wear = self.voter.as_ref().map(|voter| voter.wear(rating));
+            field(out, "erase-ms", &rating.erase_milliseconds)?;
+            field(out, "page-writes", &Vote::<F>::records_per_page())?;
+            optional(out, "erases", wear.map(|(erases, _)| erases))?;
+            field(out, "rated-erases", &rating.erases)?;
+            optional(out, "days-left", wear.and_then(|(_, days)| days))?;
+        }
         status::network(out, &self.network)?;
         let saved = self.saved.clone().unwrap_or_default();
         status::settings(out, &saved, self.has_wifi)?;

@@ -21,6 +21,15 @@ pub struct Chip<'c, F> {
     pub before_erase: &'c dyn Fn(),
 }
 
+/// What a flash chip's datasheet promises.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rating {
+    /// The erases that a page lasts.
+    pub erases: u32,
+    /// The longest time that erasing a page takes.
+    pub erase_milliseconds: u32,
+}
+
 /// Why the board cannot vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -62,12 +71,7 @@ impl<'c, F: NorFlash> Storage<'c, F> {
 
     /// Opens the vote. Settings must exist.
     pub(crate) fn open_vote(&self) -> Result<(Vote<'c, F>, Option<VoteRecord>), Fault> {
-        let (mut vote, record) = LastRecord::open(self.chip, self.vote.clone(), OWNER)?;
-        // The first write erases a page, which can take seconds. Do not leave that to an election.
-        if let Some(record) = &record {
-            vote.write(record)?;
-        }
-        Ok((vote, record))
+        Ok(LastRecord::open(self.chip, self.vote.clone(), OWNER)?)
     }
 
     pub(crate) fn erase(&self) -> Result<(), Fault> {

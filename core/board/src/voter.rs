@@ -11,7 +11,8 @@ use heapless::Vec;
 use rand_core::{Rng, SeedableRng};
 
 use crate::settings::{MAX_OTHERS, Settings};
-use crate::storage::{Fault, Vote, VoteRecord};
+use crate::silence::Silence;
+use crate::storage::{Fault, Rating, Vote, VoteRecord};
 
 /// Sends a datagram, or drops it.
 pub(crate) type Sender<'s> = &'s mut dyn FnMut(SocketAddrV4, &[u8]);
@@ -29,6 +30,8 @@ pub(crate) struct Voter<'c, F, R> {
     now: Ticks,
     /// When idle clients may next be evicted.
     evict_at: Ticks,
+    started_at: Ticks,
+    pub(crate) silence: Silence,
 }
 
 impl<'c, F: NorFlash, R: Rng + SeedableRng> Voter<'c, F, R> {
@@ -50,6 +53,8 @@ impl<'c, F: NorFlash, R: Rng + SeedableRng> Voter<'c, F, R> {
             addresses: settings.members.iter().copied().collect(),
             now,
             evict_at: now,
+            started_at: now,
+            silence: Silence::new(now, settings.timeouts().election_max),
         };
         voter.tell_time(now);
         if let Some(record) = &record {
@@ -72,7 +77,9 @@ impl<'c, F: NorFlash, R: Rng + SeedableRng> Voter<'c, F, R> {
         match self.envelope.open(from, datagram) {
             Ok(Opened::Datagram(text)) => {
                 let text = datagram.get(text).unwrap_or_default();
-                if let Ok(Some(id)) = self.witness.step(from, text) {
+                let Ok(sender) = self.witness.step(from, text) else { return };
+                self.silence.hear(self.now);
+                if let Some(id) = sender {
                     self.hear(id, from);
                 }
             }
@@ -111,9 +118,20 @@ impl<'c, F: NorFlash, R: Rng + SeedableRng> Voter<'c, F, R> {
                     self.seal(to, &mut buffer, length, send);
                 }
                 // The buffer is large enough.
-                Ok(None) | Err(_) => return Ok(()),
+                Ok(None) | Err(_) => break,
             }
         }
+        // An erase can take seconds, so do not leave it to an election.
+        if self.witness.is_spare() {
+            self.vote.erase_ahead()?;
+        }
+        Ok(())
+    }
+
+    /// The erases of the most worn page, and the days until it reaches its rating.
+    pub(crate) fn wear(&self, rating: Rating) -> (u64, Option<u64>) {
+        let (wear, uptime) = (self.vote.wear(), self.now.since(self.started_at));
+        (wear.erases(), wear.life(rating.erases, uptime.0).map(|life| life / DAY.0))
     }
 
     /// Restarts a witness that has joined an epoch as an ordinary one. Only those send hellos when
@@ -186,4 +204,5 @@ const DATAGRAM: u16 = 1200;
 /// The other members, the board, and a replacement.
 const MEMBERS: usize = MAX_OTHERS + 2;
 const CLIENTS: usize = 16;
+const DAY: Ticks = Ticks(86_400_000);
 const CLIENT_IDLE: Ticks = Ticks(1000);

@@ -1,8 +1,8 @@
-/* An RP2040 with 2 MB of flash, of which the last 128 KB are the member's. */
+/* An RP2040 with 2 MB of flash, of which the last 1008 KB are for data. */
 MEMORY
 {
   BOOT2 : ORIGIN = 0x10000000, LENGTH = 0x100
-  FLASH : ORIGIN = 0x10000100, LENGTH = 1920K - 0x100
+  FLASH : ORIGIN = 0x10000100, LENGTH = 1040K - 0x100
   STACK : ORIGIN = 0x20000000, LENGTH = 64K
   RAM   : ORIGIN = 0x20010000, LENGTH = 200K
 }

@@ -8,8 +8,9 @@ use coracle::{
     Ticks, Timing,
     rand_core::{Rng, SeedableRng},
 };
-use coracle_flash::{Flash, Layout};
-use defmt::{Format, info, unwrap};
+use coracle_board::{Remedy, Silence};
+use coracle_flash::{Flash, Ring};
+use defmt::{Format, info, panic, unwrap};
 use embassy_futures::select::{Either3, select3};
 use embassy_net::Stack;
 use embassy_sync::{blocking_mutex::raw::CriticalSectionRawMutex, signal::Signal};
@@ -27,6 +28,9 @@ use crate::{
 /// Signals the board to turn its lamp on or off.
 pub static LIGHT: Signal<CriticalSectionRawMutex, bool> = Signal::new();
 
+/// Signals the board to leave its Wi-Fi network and join it again, if it has one.
+pub static REJOIN: Signal<CriticalSectionRawMutex, ()> = Signal::new();
+
 /// Signalled by the board when its button is pressed.
 pub static PRESSED: Signal<CriticalSectionRawMutex, ()> = Signal::new();
 
@@ -39,7 +43,9 @@ pub struct Board<F: NorFlash + 'static> {
     /// Its flash.
     pub flash: F,
     /// The member's region of the flash.
-    pub layout: Layout,
+    pub ring: Ring,
+    /// The erases that a page lasts.
+    pub rated_erases: u32,
     /// Static storage for the member.
     pub place: &'static StaticCell<Member<F>>,
 }
@@ -84,7 +90,7 @@ pub async fn run<F: NorFlash<Error: Format>>(
     let mut random = ChaCha12Rng::from_seed(board.seed);
     let mut salt = [0; 16];
     random.fill_bytes(&mut salt);
-    let id = board.id;
+    let (id, rated_erases) = (board.id, board.rated_erases);
     let mut network = Network::new(stack, id, salt);
     let own_random = ChaCha12Rng::from_rng(&mut random);
     let member = set_up(board, random, buffer);
@@ -93,8 +99,15 @@ pub async fn run<F: NorFlash<Error: Format>>(
     let caller = Caller::new(member, network::own_address(id), Checksum, own_random, RETRY);
     let mut caller: Caller<Parts<F>, _, 64> = unwrap!(caller.ok());
     let (mut wish, mut asked, mut shown) = (None, None, None);
+    let mut silence = Silence::new(milliseconds(), Ticks(settings::HEARTBEAT.as_millis() * 6));
+    let mut erases = None;
     loop {
         feed();
+        match silence.poll(milliseconds()) {
+            Some(Remedy::Rejoin) => REJOIN.signal(()),
+            Some(Remedy::Reset) => panic!("nothing was heard for a long time"),
+            None => {}
+        }
         member.tell_time(now());
         network.tell_time(now());
         // Only one command can be in progress.
@@ -121,6 +134,7 @@ pub async fn run<F: NorFlash<Error: Format>>(
             None => {}
         }
         show(member, &mut shown);
+        show_wear(member, rated_erases, &mut erases);
         let due = caller
             .next_timeout(member)
             .map_or(LONGEST_WAIT, |due| Duration::from_micros(due.0).min(LONGEST_WAIT));
@@ -128,7 +142,9 @@ pub async fn run<F: NorFlash<Error: Format>>(
             Either3::First((from, text)) => {
                 member.tell_time(now());
                 // Drops are counted in the member's status.
-                let _dropped = caller.step(member, from, &buffer[text]);
+                if caller.step(member, from, &buffer[text]).is_ok() {
+                    silence.hear(milliseconds());
+                }
             }
             Either3::Second(()) => {
                 info!("the button was pressed");
@@ -157,9 +173,9 @@ fn set_up<F: NorFlash<Error: Format>>(
     options.address = network::stated(board.id);
     let mut members = settings::MEMBERS.map(|(id, _)| id);
     members.sort_unstable_by_key(|id| *id != board.id);
-    unwrap!(Flash::start_node(
+    unwrap!(Flash::start_node_in_ring(
         board.place.uninit(),
-        (board.flash, board.layout),
+        (board.flash, board.ring),
         (&options, &members[1..]),
         (LOG.take(), random, Checksum),
         Lamp::default,
@@ -181,6 +197,19 @@ fn show<F: NorFlash>(member: &Member<F>, shown: &mut Option<(Lamp, Option<NodeId
         Some(id) => info!("member {=u32} leads", id.0),
         None => info!("nobody leads"),
     }
+}
+
+/// Logs the wear of the flash when it grows.
+fn show_wear<F: NorFlash>(member: &Member<F>, rated_erases: u32, shown: &mut Option<u64>) {
+    let wear = member.storage().wear();
+    if shown.replace(wear.erases()) != Some(wear.erases()) {
+        let days = wear.life(rated_erases, Instant::now().as_secs()).map(|life| life / 86_400);
+        info!("{=u64} of {=u32} erases are used; days left: {}", wear.erases(), rated_erases, days);
+    }
+}
+
+fn milliseconds() -> Ticks {
+    Ticks(Instant::now().as_millis())
 }
 
 /// The time since boot.

@@ -3,12 +3,13 @@
 use core::{
     cell::{Cell, RefCell},
     fmt,
+    future::pending,
     ops::Range,
 };
 
 use chacha20::ChaCha12Rng;
 use coracle::{Ticks, rand_core::SeedableRng};
-use coracle_board::{Board, Chip, FixedAddress, Link, Network, Settings, Wifi};
+use coracle_board::{Board, Chip, FixedAddress, Link, Network, Rating, Remedy, Settings, Wifi};
 use embassy_futures::{
     select::{Either3, select3},
     yield_now,
@@ -34,7 +35,7 @@ pub static OUTPUT: Pipe<CriticalSectionRawMutex, 2048> = Pipe::new();
 /// Signals the board to turn its LED on or off.
 pub static LIGHT: Signal<CriticalSectionRawMutex, bool> = Signal::new();
 
-/// Signals the board to join another Wi-Fi network, or none if the name is empty.
+/// Signals the board to leave its Wi-Fi network and join this one, or none if the name is empty.
 pub static WIFI: Signal<CriticalSectionRawMutex, Wifi> = Signal::new();
 
 static WIFI_PROBLEM: Mutex<CriticalSectionRawMutex, Cell<Option<Link>>> =
@@ -48,6 +49,8 @@ pub struct Hardware<F> {
     pub flash: F,
     /// The witness's region of the flash: at least four pages.
     pub pages: Range<u32>,
+    /// What the flash's datasheet promises.
+    pub rating: Rating,
     /// Whether a task serves [`WIFI`].
     pub has_wifi: bool,
 }
@@ -68,11 +71,12 @@ pub async fn run<F: NorFlash>(
 ) -> ! {
     static BUFFER: ConstStaticCell<Buffer> = ConstStaticCell::new([0; _]);
 
-    let Hardware { seed, flash, pages, has_wifi } = hardware;
+    let Hardware { seed, flash, pages, rating, has_wifi } = hardware;
     let (buffer, flash, feed) = (BUFFER.take(), RefCell::new(flash), RefCell::new(feed));
     let feed = || feed.borrow_mut()();
     let chip = Chip { flash: &flash, before_erase: &feed };
     let mut board = Board::new(chip, pages, ChaCha12Rng::from_seed(seed), has_wifi, now());
+    board.tell_rating(rating);
     let mut sockets = Sockets::new(stack, Settings::default().port);
     let (mut applied, mut shown, mut typed) = (None, None, [0; 64]);
     loop {
@@ -82,6 +86,12 @@ pub async fn run<F: NorFlash>(
             applied = board.settings().cloned();
         }
         board.flush(&mut |to, datagram| sockets.send(to, datagram));
+        match (board.remedy(), &applied) {
+            (Some(Remedy::Rejoin), Some(settings)) => WIFI.signal(settings.wifi.clone()),
+            // Unlike a reset of the processor, the watchdog also resets the peripherals.
+            (Some(Remedy::Reset), _) => pending().await,
+            _ => {}
+        }
         let is_lit = board.is_lit();
         if shown.replace(is_lit) != Some(is_lit) {
             LIGHT.signal(is_lit);

@@ -201,6 +201,9 @@ fn finish(
     limit: Duration,
 ) -> Result<String, String> {
     let (board, address) = await_network(port, limit)?;
+    if let Some(note) = erase_note(&board) {
+        complain(format_args!("note: {note}"));
+    }
     let id = plan.id;
     let Some(mut session) = session else {
         return Ok(format!("ready: start the servers with --peer {id}={address}"));
@@ -224,6 +227,22 @@ fn finish(
         return Err(format!("the board hears no leader: let the servers reach {address} over UDP"));
     }
     Ok(format!("ready: node {id} at {address} is a witness, and votes"))
+}
+
+/// What to expect of a chip whose erases outlast the shortest election timeout.
+fn erase_note(board: &Status) -> Option<String> {
+    let erase: u64 = board.get("erase-ms")?.parse().ok()?;
+    let election: u64 = board.get("timing")?.split(' ').nth(1)?.parse().ok()?;
+    let (writes, enough) = (board.get("page-writes")?, erase + erase / 4);
+    (erase >= election).then(|| {
+        format!(
+            "this board takes up to {erase}ms to erase a page, and the election timeout is \
+             {election}ms. It erases ahead, so failovers work. But while a server is down, commands \
+             pause for an erase and an election after every {writes} writes. --write-pause makes \
+             that rarer, and --election {enough}ms..{}ms here and on the servers avoids the election",
+            2 * enough
+        )
+    })
 }
 
 /// Waits for the board's address, and reports each state on the way.

@@ -80,6 +80,11 @@ pub struct Cluster {
     pub board: Board,
     pub flash: Nor,
     servers: kit::cluster::Cluster,
+    /// How long an erase blocks the board, and until when it is blocked, in milliseconds.
+    pub erase_time: u64,
+    blocked_until: u64,
+    /// What it sends once it is no longer blocked.
+    outgoing: Vec<(SocketAddrV4, Vec<u8>)>,
 }
 
 impl Cluster {
@@ -91,41 +96,81 @@ impl Cluster {
         servers.id = ClusterId(u64::from_le_bytes(*b"coracle\0"));
         servers.attach(BOARD);
         (0..2).for_each(|place| servers.start(place, true));
-        let mut cluster = Self { board, flash, servers };
+        let mut cluster =
+            Self { board, flash, servers, erase_time: 0, blocked_until: 0, outgoing: Vec::new() };
         cluster.run_until(|it| it.now() > 1000 && field(&mut it.board, "leader") != "none");
         cluster
     }
 
-    /// Kills the leader, and waits until the other server is elected.
-    pub fn elect_another(&mut self) {
+    /// Kills the leader, and waits until the other server is elected. Returns the dead one's place.
+    pub fn elect_another(&mut self) -> usize {
         let leaders = self.servers.running().filter(|it| it.raft().role() == RoleName::Leader);
         assert_eq!(leaders.count(), 1);
         let leader = self.servers.leader();
         self.servers.stop(leader);
         self.run_until(|it| field(&mut it.board, "leader") == ["2", "1"][leader]);
+        leader
+    }
+
+    pub fn start(&mut self, place: usize) {
+        self.servers.start(place, true);
+    }
+
+    pub fn reset_board(&mut self) {
+        self.board = boot(&self.flash);
+    }
+
+    /// Waits until a leader takes a command, and until that is committed.
+    pub fn commit(&mut self) {
+        let propose = |it: &mut Self| {
+            it.servers.nodes.iter_mut().flatten().find_map(|node| node.propose(&1).ok())
+        };
+        let entry = (0..10_000).find_map(|_| propose(self.step())).expect("a leader");
+        self.run_until(|it| it.servers.running().any(|node| node.raft().commit() >= entry.index));
+    }
+
+    pub fn pass(&mut self, milliseconds: u64) {
+        (0..milliseconds).for_each(|_| _ = self.step());
+    }
+
+    pub fn erases(&self) -> u64 {
+        self.flash.erases().iter().sum()
     }
 
     /// The time on the board's clock, in milliseconds.
-    fn now(&self) -> u64 {
+    pub fn now(&self) -> u64 {
         self.servers.now / 1000
     }
 
     pub fn run_until(&mut self, is_done: impl Fn(&mut Self) -> bool) {
-        assert!((0..5000).any(|_| is_done(self.step())), "{}", send(&mut self.board, "status\n"));
+        assert!((0..10_000).any(|_| is_done(self.step())), "{}", send(&mut self.board, "status\n"));
     }
 
-    fn step(&mut self) -> &mut Self {
+    pub fn step(&mut self) -> &mut Self {
         self.servers.pass(1000);
+        if self.now() < self.blocked_until {
+            return self;
+        }
+        self.send();
         self.board.tell_time(Ticks(self.now()));
+        let erases = self.erases();
         while let Some(mut packet) = self.servers.receive(BOARD) {
             let from = address(u8::try_from(packet.from + 1).unwrap());
             self.board.receive(from, &mut packet.datagram, &mut |_, _| panic!("nobody greets"));
         }
-        self.board.flush(&mut |to, datagram| {
-            let id = (1..=2).find(|id| address(*id) == to).expect("a server's address");
-            self.servers.send(BOARD, NodeId(id.into()), datagram);
-        });
+        self.board.flush(&mut |to, datagram| self.outgoing.push((to, datagram.to_vec())));
+        self.blocked_until = self.now() + (self.erases() - erases) * self.erase_time;
+        if self.now() == self.blocked_until {
+            self.send();
+        }
         self
+    }
+
+    fn send(&mut self) {
+        for (to, datagram) in self.outgoing.drain(..) {
+            let id = (1..=2).find(|id| address(*id) == to).expect("a server's address");
+            self.servers.send(BOARD, NodeId(id.into()), &datagram);
+        }
     }
 }
 

@@ -10,6 +10,8 @@ mod nor;
 mod power;
 mod promises;
 mod seed;
+mod silence;
+mod slow_flash;
 
 /// What `nor` imports.
 mod script {

@@ -10,7 +10,7 @@ mod flash;
 mod machine;
 
 use coracle::NodeId;
-use coracle_flash::Layout;
+use coracle_flash::{Layout, Ring};
 use defmt::unwrap;
 use embassy_executor::Spawner;
 use embassy_net::driver::{Driver, HardwareAddress};
@@ -28,6 +28,7 @@ use flash::Kept;
 
 const LAYOUT: Layout =
     Layout { offset: 0, log_bytes: 32 << 10, snapshot_bytes: 4 << 10, memory_bytes: LOG_BYTES };
+const RING: Ring = Ring::new(LAYOUT, flash::BYTES);
 
 #[embassy_executor::task]
 async fn live(spawner: Spawner) -> ! {
@@ -47,7 +48,8 @@ async fn live(spawner: Spawner) -> ! {
         embassy_net::new(WithArp(card), network::config(id), resources, sockets::seed(&seed));
     spawner.spawn(unwrap!(carry(runner)));
 
-    let board = Board { id, seed, flash: Kept::take(), layout: LAYOUT, place: &MEMBER };
+    let board =
+        Board { id, seed, flash: Kept::take(), ring: RING, rated_erases: 100_000, place: &MEMBER };
     member::run(board, stack, machine::feed_watchdog).await
 }
 

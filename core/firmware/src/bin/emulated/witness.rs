@@ -6,6 +6,7 @@ mod ethernet;
 mod flash;
 mod machine;
 
+use coracle_board::Rating;
 use defmt::{info, unwrap};
 use embassy_executor::Spawner;
 use firmware::{
@@ -33,7 +34,9 @@ async fn live(spawner: Spawner) -> ! {
     spawner.spawn(unwrap!(answer()));
     spawner.spawn(unwrap!(light()));
 
-    let hardware = Hardware { seed, flash: Kept::take(), pages: 0..128 << 10, has_wifi: false };
+    let flash = Kept::take();
+    let rating = Rating { erases: 100_000, erase_milliseconds: flash.erase_milliseconds() };
+    let hardware = Hardware { seed, flash, pages: 0..128 << 10, rating, has_wifi: false };
     witness::run(hardware, stack, machine::feed_watchdog).await
 }
 

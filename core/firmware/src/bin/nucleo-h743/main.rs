@@ -5,7 +5,7 @@
 mod clocks;
 mod flash;
 
-use coracle_flash::Layout;
+use coracle_flash::{Layout, Ring};
 use defmt::unwrap;
 use embassy_executor::Spawner;
 use embassy_stm32::{
@@ -41,6 +41,8 @@ type Card = WithArp<Ethernet<'static, ETH, GenericPhy<Sma<'static, ETH_SMA>>>>;
 
 /// Four pages, which take 1 to 4 s each to erase.
 const LAYOUT: Layout = Layout::new(0..512 << 10, LOG_BYTES);
+/// The whole second bank.
+const RING: Ring = Ring::new(LAYOUT, 1 << 20);
 
 #[embassy_executor::main]
 async fn main(spawner: Spawner) -> ! {
@@ -79,8 +81,14 @@ async fn main(spawner: Spawner) -> ! {
     spawner.spawn(unwrap!(light(Output::new(pins.PB0, Level::Low, Speed::Low))));
     spawner.spawn(unwrap!(press(ExtiInput::new(pins.PC13, pins.EXTI13, Pull::Down, Interrupts))));
 
-    let board =
-        Board { id, seed, flash: SecondBank::new(pins.FLASH), layout: LAYOUT, place: &MEMBER };
+    let board = Board {
+        id,
+        seed,
+        flash: SecondBank::new(pins.FLASH),
+        ring: RING,
+        rated_erases: 10_000,
+        place: &MEMBER,
+    };
     member::run(board, stack, || watchdog.pet()).await
 }
 

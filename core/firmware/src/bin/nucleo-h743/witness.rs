@@ -5,6 +5,7 @@
 mod clocks;
 mod flash;
 
+use coracle_board::Rating;
 use defmt::unwrap;
 use embassy_executor::Spawner;
 use embassy_stm32::{
@@ -80,7 +81,8 @@ async fn main(spawner: Spawner) -> ! {
     spawner.spawn(unwrap!(answer(sender)));
 
     let flash = SecondBank::new(pins.FLASH);
-    let hardware = Hardware { seed, flash, pages: 0..1 << 20, has_wifi: false };
+    let rating = Rating { erases: 10_000, erase_milliseconds: 4000 };
+    let hardware = Hardware { seed, flash, pages: 0..1 << 20, rating, has_wifi: false };
     witness::run(hardware, stack, || watchdog.pet()).await
 }
 

@@ -5,11 +5,11 @@
 mod radio;
 mod seed;
 
-use coracle_flash::Layout;
+use coracle_flash::{Layout, Ring};
 use cyw43::{Control, JoinOptions, NetDriver};
 use defmt::{info, panic, unwrap, warn};
 use embassy_executor::Spawner;
-use embassy_futures::select::{Either, select};
+use embassy_futures::select::{Either3, select3};
 use embassy_net::Stack;
 use embassy_rp::{
     Peri,
@@ -21,7 +21,7 @@ use embassy_rp::{
 use embassy_time::{Duration, Timer};
 use firmware::{
     arp::WithArp,
-    member::{self, Board, LIGHT, LOG_BYTES, Member, PRESSED},
+    member::{self, Board, LIGHT, LOG_BYTES, Member, PRESSED, REJOIN},
     network, settings,
     sockets::{self, Resources},
 };
@@ -31,9 +31,12 @@ use {defmt_rtt as _, panic_probe as _};
 type Kept = Flash<'static, FLASH, Blocking, FLASH_BYTES>;
 const FLASH_BYTES: usize = 2 << 20;
 
-/// The last 128 KB, which memory/pico-w.x leaves free. A 4 KB page takes up to 0.4 s to erase.
+/// Twelve copies of 80 KB, which memory/pico-w.x leaves free.
+const RING: Ring = Ring::new(LAYOUT, 960 << 10);
+
+/// A 4 KB page takes up to 0.4 s to erase.
 const LAYOUT: Layout = Layout {
-    offset: 1920 << 10,
+    offset: 1040 << 10,
     log_bytes: 32 << 10,
     snapshot_bytes: 8 << 10,
     memory_bytes: LOG_BYTES,
@@ -61,7 +64,7 @@ async fn main(spawner: Spawner) -> ! {
 
     let mut watchdog = Watchdog::new(pins.WATCHDOG);
     watchdog.start(PATIENCE);
-    let board = Board { id, seed, flash, layout: LAYOUT, place: &MEMBER };
+    let board = Board { id, seed, flash, ring: RING, rated_erases: 100_000, place: &MEMBER };
     member::run(board, stack, || watchdog.feed(PATIENCE)).await
 }
 
@@ -73,7 +76,7 @@ async fn carry(mut network: embassy_net::Runner<'static, WithArp<NetDriver<'stat
     network.run().await
 }
 
-/// Joins the Wi-Fi network and rejoins after a loss. Also drives the LED, which is on the same
+/// Joins the Wi-Fi network and rejoins after a loss or a silence. Also drives the LED, which is on the same
 /// chip.
 #[embassy_executor::task]
 async fn join_and_light(mut control: Control<'static>, stack: Stack<'static>) -> ! {
@@ -89,8 +92,13 @@ async fn join_and_light(mut control: Control<'static>, stack: Stack<'static>) ->
         }
         info!("joined the Wi-Fi {=str}", name);
         stack.wait_link_up().await;
-        while let Either::First(is_lit) = select(LIGHT.wait(), stack.wait_link_down()).await {
-            control.gpio_set(0, is_lit).await;
+        REJOIN.reset();
+        loop {
+            match select3(LIGHT.wait(), stack.wait_link_down(), REJOIN.wait()).await {
+                Either3::First(is_lit) => control.gpio_set(0, is_lit).await,
+                Either3::Second(()) => break,
+                Either3::Third(()) => break control.leave().await,
+            }
         }
     }
 }

@@ -8,7 +8,7 @@ mod usb;
 
 use core::{future::pending, pin::pin};
 
-use coracle_board::{Link, Wifi};
+use coracle_board::{Link, Rating, Wifi};
 use cyw43::{Control, JoinAuth, JoinError, JoinOptions, NetDriver};
 use defmt::unwrap;
 use embassy_executor::Spawner;
@@ -54,7 +54,9 @@ async fn main(spawner: Spawner) -> ! {
     spawner.spawn(unwrap!(usb::serve(pins.USB, id)));
 
     // The last 128 KB, which memory/pico-w.x leaves free.
-    let hardware = Hardware { seed, flash, pages: 1920 << 10..2048 << 10, has_wifi: true };
+    let pages = 1920 << 10..2048 << 10;
+    let rating = Rating { erases: 100_000, erase_milliseconds: 400 };
+    let hardware = Hardware { seed, flash, pages, rating, has_wifi: true };
     witness::run(hardware, stack, || watchdog.feed(PATIENCE)).await
 }
 
@@ -63,7 +65,7 @@ async fn carry(mut network: embassy_net::Runner<'static, WithArp<NetDriver<'stat
     network.run().await
 }
 
-/// Joins the Wi-Fi network, and rejoins after a loss or a change. Also drives the LED, which is on
+/// Joins the Wi-Fi network, and rejoins after a loss, a silence or a change. Also drives the LED, which is on
 /// the same chip and so pauses during an attempt.
 #[embassy_executor::task]
 async fn join_and_light(mut control: Control<'static>, stack: Stack<'static>) -> ! {
