@@ -1,5 +1,6 @@
 //! Why an operation failed, and whether it may have taken effect.
 
+pub mod reason;
 pub mod refusals;
 
 use std::fmt;

@@ -56,9 +56,18 @@ pub enum End {
 pub struct Ending {
     /// The member's thread, which created this.
     thread: ThreadId,
-    told: Mutex<Option<Result<End, String>>>,
+    told: Mutex<Told>,
     changed: Condvar,
 }
+
+#[derive(Default)]
+struct Told {
+    end: Option<Result<End, String>>,
+    is_held: bool,
+}
+
+/// Keeps the handles from seeing the member's end, until its port and its directory are released.
+pub(crate) struct Hold(Arc<Ending>);
 
 struct Guard<M: ThreadMachine> {
     requests: Sender<Request<M>>,
@@ -79,6 +88,11 @@ impl<M: ThreadMachine> Handle<M> {
     pub(crate) fn guarded(self) -> Self {
         let guard = Guard { requests: self.requests.clone(), waker: self.waker.clone() };
         Self { _guard: Some(Arc::new(guard)), ..self }
+    }
+
+    pub(crate) fn hold(&self) -> Hold {
+        self.ending.lock().is_held = true;
+        Hold(Arc::clone(&self.ending))
     }
 
     /// Commits a command, which takes effect once, and returns the response. Any member can be asked: it
@@ -265,7 +279,8 @@ impl<M: ThreadMachine> Handle<M> {
         self.ask(Request::Kill);
     }
 
-    /// Waits until the member has ended.
+    /// Waits until the member has ended. One with its own thread has then released its port and its
+    /// directory.
     ///
     /// # Errors
     /// Why it could not continue: its storage has failed, its cluster has refused to add it, or its
@@ -276,7 +291,7 @@ impl<M: ThreadMachine> Handle<M> {
         }
         let mut told = self.ending.lock();
         loop {
-            if let Some(end) = &*told {
+            if let Some(end) = told.end.as_ref().filter(|_| !told.is_held) {
                 return end.clone().map_err(io::Error::other);
             }
             told = self.ending.changed.wait(told).unwrap_or_else(PoisonError::into_inner);
@@ -286,7 +301,8 @@ impl<M: ThreadMachine> Handle<M> {
     /// Whether the member has not ended yet.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        self.ending.lock().is_none()
+        let told = self.ending.lock();
+        told.end.is_none() || told.is_held
     }
 
     pub(crate) fn thread(&self) -> ThreadId {
@@ -351,6 +367,13 @@ impl<M: ThreadMachine> Drop for Guard<M> {
     }
 }
 
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.0.lock().is_held = false;
+        self.0.changed.notify_all();
+    }
+}
+
 impl Default for Ending {
     fn default() -> Self {
         Self { thread: thread::current().id(), told: Mutex::default(), changed: Condvar::new() }
@@ -360,11 +383,11 @@ impl Default for Ending {
 impl Ending {
     /// The first end counts.
     pub fn tell(&self, end: Result<End, String>) {
-        self.lock().get_or_insert(end);
+        self.lock().end.get_or_insert(end);
         self.changed.notify_all();
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Result<End, String>>> {
+    fn lock(&self) -> MutexGuard<'_, Told> {
         self.told.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -70,7 +70,7 @@
 //! # Failures
 //!
 //! A failed operation always states either that nothing happened or that its outcome is unknown:
-//! see [`Failure`].
+//! see [`Failure`]. [`Failure::reason`] gives the cause.
 //!
 //! A **panic** in the state machine ends its member. Pending operations fail, [`Handle::wait`]
 //! returns the reason, and the process continues. Committed data is safe. But the command that
@@ -114,6 +114,7 @@ mod witness;
 pub mod words;
 
 pub use failure::Failure;
+pub use failure::reason::Reason;
 pub use handle::pending::Pending;
 pub use handle::view::View;
 pub use handle::{End, Handle};

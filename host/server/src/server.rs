@@ -160,8 +160,10 @@ impl<M: ThreadMachine> Server<M> {
         self
     }
 
-    /// Joins the running cluster of these members, given as `HOST:PORT,...`, as a voter or a
-    /// learner.
+    /// Joins the running cluster of these members, as a voter or a learner.
+    ///
+    /// The list is `HOST:PORT,...`, or `ID=HOST:PORT,...` as for [`members`](Self::members). If it has
+    /// this member's id, the member listens there, unless [`listen`](Self::listen) is set.
     pub fn join(mut self, members: impl Into<String>, is_voter: bool) -> Self {
         self.settings.joining = Joining::Asks { members: members.into(), is_voter };
         self
@@ -388,10 +390,13 @@ impl<M: ThreadMachine> Server<M> {
                 // The caller of `start` waits for this.
                 Err(error) => return drop(tell.send(Err(error))),
             };
-            drop(tell.send(Ok((handle, steps.listen()))));
+            let (hold, listen) = (handle.hold(), steps.listen());
+            drop(tell.send(Ok((handle, listen))));
             if let Err(error) = steps.run_on_own_thread() {
                 log::error!("Node {name} has ended: {error}");
             }
+            drop(steps);
+            drop(hold);
         })?;
         told.recv().unwrap_or_else(|_| Err(io::Error::other("its thread has panicked")))
     }
@@ -427,6 +432,7 @@ impl<M: ThreadMachine> Server<M> {
         seed: [u8; 32],
     ) -> io::Result<Member<M>> {
         let roster = self.take_roster(environment.network())?;
+        let stop = self.settings.stop.clone();
         Member::new(
             roster,
             self.settings,
@@ -434,6 +440,7 @@ impl<M: ThreadMachine> Server<M> {
             environment,
             ChaCha8Rng::from_seed(seed),
         )
+        .map_err(|error| stop.explain(error))
     }
 
     fn take_roster(&mut self, network: &dyn Network) -> io::Result<Roster> {
@@ -441,10 +448,29 @@ impl<M: ThreadMachine> Server<M> {
             (Some(roster), _) => Ok(roster),
             (None, Some(id)) => {
                 self.take_members(id)?;
+                self.take_joined(id)?;
                 Roster::resolve(id, &self.listen, &self.peers, network)
             }
             (None, None) => Err(io::Error::other("the member has no id")),
         }
+    }
+
+    /// Removes the ids and the own entry from the list of the cluster to join.
+    fn take_joined(&mut self, id: NodeId) -> io::Result<()> {
+        let Joining::Asks { members, .. } = &mut self.settings.joining else { return Ok(()) };
+        if !members.contains('=') {
+            return Ok(());
+        }
+        let (own, others): (Vec<_>, Vec<_>) =
+            list::parse(members)?.into_iter().partition(|(other, _)| *other == id);
+        if others.is_empty() {
+            return Err(io::Error::other(format!("the members {members:?} have no node to join")));
+        }
+        if let Some((_, own)) = own.into_iter().find(|_| self.listen.is_empty()) {
+            self.listen = own;
+        }
+        *members = others.into_iter().map(|(_, at)| at).collect::<Vec<_>>().join(",");
+        Ok(())
     }
 
     /// Turns the list of members into the own address and the peers.

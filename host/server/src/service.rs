@@ -1,11 +1,13 @@
 //! A replicated service from ordinary Rust types: see [`Service`].
 
+mod admission;
 mod builder;
-pub(crate) mod encoding;
+mod encoding;
 mod envelope;
 mod fingerprint;
 mod handle;
 mod leadership;
+mod ledger;
 mod remote;
 mod replica;
 
@@ -15,7 +17,9 @@ use coracle::EntryId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub(crate) use admission::Check;
 pub use builder::Builder;
+pub(crate) use encoding::Document;
 pub(crate) use envelope::Content;
 #[doc(hidden)] // The types of `Replica` as a state machine.
 pub use envelope::{Envelope, Reply};
@@ -23,6 +27,7 @@ pub use handle::ServiceHandle;
 pub use leadership::Leadership;
 pub use remote::Remote;
 pub use replica::Replica;
+pub(crate) use replica::needs_marks;
 
 use crate::failure::Failure;
 use crate::guards::hash::hash_bytes;
@@ -34,22 +39,30 @@ use crate::guards::hash::hash_bytes;
 ///
 /// The state is cloned on the member's thread for each snapshot and digest, and encoded on another.
 /// Keep large values in an `Arc`, or in persistent collections, so that cloning takes much less than
-/// an election timeout.
+/// an election timeout. A clone must not change with its original: change an `Arc` through
+/// `Arc::make_mut`, and not through a `Mutex` or an atomic inside it.
 ///
-/// Commands, responses and the state are stored as MessagePack with their field and variant names.
-/// It cannot tell `Some(None)`, `Some(())` or `Some(Value::Null)` from `None`, and serde cannot read a
-/// `u128` inside `tag`, `untagged` or `flatten`. A command or a snapshot that would not read back
-/// as it was written is refused, with the reason.
+/// Commands, responses and the state are stored as MessagePack with their field and variant names. A
+/// command or a snapshot whose serialized data would not read back is refused, with the reason. A
+/// field with `#[serde(skip)]` or `skip_serializing` is never serialized, so nothing notices that it is
+/// lost, except a test with `coracle-testing`.
 ///
 /// # Upgrades
 ///
-/// Add variants and fields freely, and give each new field a `#[serde(default)]`. The leader refuses
-/// a command until every member can decode all of it. Never change what an existing command does:
-/// members apply it at different times, with different versions.
+/// A member never uses a command or a snapshot that it does not understand completely. The leader
+/// refuses a command that a running member does not understand, and a member stops at a snapshot or
+/// a committed command of which it would lose anything. Data that coracle 0.1.0 wrote is exempt.
+///
+/// So add variants and fields freely, and give each new field a `#[serde(default)]`. Never change
+/// what an existing command does: members apply it at different times, with different versions.
 pub trait Service: Clone + Serialize + DeserializeOwned + Send + 'static {
     /// Tells this service's members, clients and directories from those of others. It has 1 to 64
     /// bytes, and must never change.
     const NAME: &'static str;
+
+    /// The fields of earlier versions that this one drops or converts on purpose, by their serialized
+    /// names, at any depth of the state or a command. Losing any other field stops the member.
+    const RETIRED_FIELDS: &'static [&'static str] = &[];
 
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned + Send + 'static;
@@ -59,6 +72,8 @@ pub trait Service: Clone + Serialize + DeserializeOwned + Send + 'static {
 
     /// Applies a command. It must do the same on every member, so it must not use clocks, random
     /// numbers, I/O or the order of a `HashMap`. A panic ends the member: return an error instead.
+    ///
+    /// It must be quick: the member sends no heartbeat until it has applied a whole batch of commands.
     fn apply(&mut self, command: Self::Command) -> Self::Response;
 
     /// The number by which members compare their states: by default the [`digest`] of all of it.
@@ -83,7 +98,16 @@ pub fn digest(value: &impl Serialize) -> u64 {
 /// # Errors
 /// Why it cannot be written, or does not read back as it was.
 pub fn round_trip<S: Service>(state: &S) -> Result<S, String> {
-    encoding::encode_verified(state).map(|encoded| encoded.decoded)
+    encoding::encode_command(state).map(|encoded| encoded.decoded)
+}
+
+/// Encodes a value as a response, and decodes it as another type, whatever that loses.
+///
+/// # Errors
+/// Why it cannot be encoded or decoded.
+#[doc(hidden)] // For `coracle-testing`, which must judge without the members' guards.
+pub fn convert<T: DeserializeOwned>(value: &impl Serialize) -> Result<T, String> {
+    encoding::decode_response(&encoding::encode_response(value)?)
 }
 
 /// Like [`recover`](crate::recover), for a service with this initial state.
@@ -92,6 +116,7 @@ pub fn round_trip<S: Service>(state: &S) -> Result<S, String> {
 /// As that function.
 pub fn recover<S: Service>(path: impl AsRef<Path>, initial: S) -> Result<EntryId, Failure> {
     let replica = Replica::new(initial);
+    replica.admission().others = Some(Vec::new());
     let faults = replica.faults().clone();
     crate::recover(path, replica).map_err(|failure| {
         match (faults.stop.get().or(faults.snapshot.get()), failure) {

@@ -6,7 +6,7 @@ use std::error::Error;
 use coracle_server::{Remote, Server, Service};
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Jobs {
     waiting: VecDeque<String>,
 }
@@ -38,9 +38,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let command = match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["serve", id] => return serve(id.parse()?),
+        ["join", id, address] => return join(id.parse()?, address),
         ["push", job] => Command::Push { job: job.into() },
         ["take"] => Command::Take,
-        _ => return Err("usage: jobs serve ID | push JOB | take".into()),
+        _ => return Err("usage: jobs serve ID | join ID ADDRESS | push JOB | take".into()),
     };
     println!("{:?}", Remote::<Jobs>::connect(MEMBERS)?.command(command).wait()?);
     Ok(())
@@ -52,12 +53,19 @@ fn serve(id: u32) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+fn join(id: u32, address: &str) -> Result<(), Box<dyn Error>> {
+    let server = Server::service(Jobs::default()).id(id).listen(address).join(MEMBERS, true);
+    server.data_dir(format!("data/{id}")).start()?.wait()?;
+    Ok(())
+}
+
 #[test]
 fn the_members_agree() {
     coracle_testing::Simulation::new(Jobs::default, |random, _jobs| match random.percent(60) {
         true => Command::Push { job: format!("job {}", random.below(100)) },
         false => Command::Take,
     })
+    .equality(coracle_testing::equality!(Jobs))
     .invariant(|jobs| assert!(jobs.waiting.iter().all(|job| job.starts_with("job"))))
     .run();
 }

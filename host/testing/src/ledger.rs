@@ -4,102 +4,130 @@
 
 use std::any::Any;
 use std::cell::RefCell;
-use std::fmt::{Debug, Write};
+use std::collections::BTreeSet;
+use std::fmt::Write;
 use std::panic::resume_unwind;
-use std::rc::Rc;
 
 use coracle_server::Service;
-use coracle_server::service::{digest, round_trip};
-use serde::{Deserialize, Serialize};
 
-pub type Invariant<S> = Rc<dyn Fn(&S)>;
+use crate::Summary;
+use crate::version::Version;
 
-pub struct Ledger<S> {
-    /// The state after the last step.
-    pub latest: S,
-    invariant: Invariant<S>,
-    initial: u64,
+#[derive(Default)]
+pub struct Ledger {
+    /// A [`Subject`] for each version, the old one first.
+    subjects: Vec<Box<dyn Any>>,
+    /// The digest of the initial state, as the newest version has it.
+    initial: Option<u64>,
     steps: Vec<Step>,
     /// The number of commands up to the one that a member began last, and the fault found there.
     at: usize,
     fault: Option<String>,
-    pub applied_after_restore: u64,
+    /// The digests of all responses, as the oldest version reads them.
+    responses: BTreeSet<u64>,
+    /// The step of an upgrade.
+    pub phase: Option<&'static str>,
+    pub acknowledged: u64,
+    pub summary: Summary,
+}
+
+/// A version in a run.
+pub struct Subject<S: Service> {
+    pub version: Version<S>,
+    /// The state after the most commands that a member of this version has applied, and their number.
+    pub latest: (S, usize),
+    /// The digest that the newest version has after it reads this state.
+    pub digest_as_newest: fn(&S) -> Result<u64, String>,
+    /// The digest of what a client of the oldest version makes of a response.
+    pub digest_as_oldest: fn(&S::Response) -> Result<u64, String>,
 }
 
 struct Step {
     command: String,
-    /// The digests of the state and the response, once a member has them.
-    effect: Option<(u64, u64)>,
+    effect: Option<Effect>,
 }
 
-/// A service that reports to the ledger.
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(bound = "S: Service")]
-pub struct Checked<S> {
-    state: S,
-    applied: usize,
-    #[serde(skip)]
-    is_original: bool,
+/// The digests of a command's result on one member.
+#[derive(Clone)]
+pub struct Effect {
+    pub version: usize,
+    pub state: u64,
+    pub response: u64,
+    pub response_as_oldest: Result<u64, String>,
 }
 
 thread_local! {
-    static LEDGER: RefCell<Option<Box<dyn Any>>> = const { RefCell::new(None) };
+    static LEDGER: RefCell<Ledger> = RefCell::default();
 }
 
-impl<S: Service> Ledger<S> {
-    pub fn open(latest: S, invariant: Invariant<S>) {
-        let (initial, steps) = (latest.digest(), Vec::new());
-        let ledger = Self {
-            latest,
-            invariant,
-            initial,
-            steps,
-            at: 0,
-            fault: None,
-            applied_after_restore: 0,
-        };
-        LEDGER.set(Some(Box::new(ledger)));
-    }
-
+impl Ledger {
     pub fn with<T>(act: impl FnOnce(&mut Self) -> T) -> T {
-        LEDGER.with_borrow_mut(|ledger| {
-            act(ledger
-                .as_mut()
-                .and_then(|it| it.downcast_mut())
-                .expect("this service's ledger is open"))
-        })
+        LEDGER.with_borrow_mut(act)
     }
 
-    pub fn close() -> Box<Self> {
-        LEDGER.take().and_then(|it| it.downcast().ok()).expect("this service's ledger is open")
+    /// Returns the ledger, and leaves an empty one.
+    pub fn take() -> Self {
+        LEDGER.take()
     }
 
-    pub const fn commands(&self) -> u64 {
-        self.steps.len() as u64
+    pub fn add<S: Service>(&mut self, subject: Subject<S>) {
+        self.subjects.push(Box::new(subject));
     }
 
-    pub fn check_latest() {
-        Self::with(|ledger| {
-            (ledger.invariant)(&ledger.latest);
-            match round_trip(&ledger.latest) {
-                Ok(restored) if restored.digest() == ledger.latest.digest() => {}
-                Ok(_) => ledger.fail(REORDERED.to_owned()),
-                Err(why) => {
-                    ledger.fail(format!("the state would not survive a restart, because {why}"))
-                }
-            }
-        });
+    pub fn subject<S: Service>(&mut self, version: usize) -> &mut Subject<S> {
+        self.subjects[version].downcast_mut().expect("this version was added")
     }
 
-    /// Ends the simulation, without the message of a panic.
-    pub fn fail(&mut self, why: String) -> ! {
-        self.fault = Some(why);
-        resume_unwind(Box::new(()))
+    /// Whether this is the initial state of all members so far.
+    pub fn starts_with(&mut self, state: u64) -> bool {
+        *self.initial.get_or_insert(state) == state
+    }
+
+    /// Notes that a member begins the command after `applied` others.
+    pub fn begin(&mut self, applied: usize, describe: impl FnOnce() -> String) {
+        if applied == self.steps.len() {
+            let mut command = describe();
+            command.truncate(command.floor_char_boundary(COMMAND_BYTES));
+            self.steps.push(Step { command, effect: None });
+            self.summary.commands += 1;
+        }
+        self.at = applied + 1;
+    }
+
+    /// The digest of the state after this many commands.
+    pub fn state_after(&self, applied: usize) -> Option<u64> {
+        let Some(last) = applied.checked_sub(1) else { return self.initial };
+        self.steps.get(last)?.effect.as_ref().map(|effect| effect.state)
+    }
+
+    /// Compares the result of the command that was begun last with that on the first member.
+    pub fn end(&mut self, effect: Effect) -> Result<(), String> {
+        self.responses.extend(effect.response_as_oldest.clone());
+        let first = self.steps[self.at - 1].effect.get_or_insert_with(|| effect.clone());
+        let is_mixed = first.version != effect.version;
+        let responses_differ = match is_mixed {
+            true => first.response_as_oldest != effect.response_as_oldest,
+            false => first.response != effect.response,
+        };
+        let what = match (first.state != effect.state, responses_differ) {
+            (true, _) => "states",
+            (false, true) => "responses",
+            (false, false) => return Ok(()),
+        };
+        let (who, why) = if is_mixed { ("two versions", CHANGED) } else { ("members", DIVERGED) };
+        Err(format!("command {} gives the {who} different {what}: {why}", self.at))
+    }
+
+    pub fn has_response(&self, digest_as_oldest: u64) -> bool {
+        self.responses.contains(&digest_as_oldest)
     }
 
     /// Describes a failure, for which the simulator has this reason.
     pub fn report(&self, reason: String) -> String {
         let mut report = self.fault.clone().unwrap_or(reason);
+        if let Some(phase) = self.phase {
+            report = format!("{phase}, {report}");
+        }
         report.push_str(if self.at == 0 {
             "\nNo command was applied."
         } else {
@@ -113,61 +141,16 @@ impl<S: Service> Ledger<S> {
     }
 }
 
-impl<S: Service> Checked<S> {
-    pub fn new(state: S) -> Self {
-        Ledger::<S>::with(|ledger| {
-            if state.digest() != ledger.initial {
-                ledger.fail("the members start with different states".to_owned());
-            }
-        });
-        Self { state, applied: 0, is_original: true }
-    }
-}
-
-impl<S: Service<Command: Debug>> Service for Checked<S> {
-    const NAME: &str = S::NAME;
-    type Command = S::Command;
-    type Response = S::Response;
-
-    fn apply(&mut self, command: S::Command) -> S::Response {
-        let place = self.applied;
-        self.applied += 1;
-        Ledger::<S>::with(|ledger| {
-            if place == ledger.steps.len() {
-                let mut command = format!("{command:?}");
-                command.truncate(command.floor_char_boundary(COMMAND_BYTES));
-                ledger.steps.push(Step { command, effect: None });
-            }
-            ledger.at = self.applied;
-            ledger.applied_after_restore += u64::from(!self.is_original);
-        });
-        let response = self.state.apply(command);
-        let effect = (self.state.digest(), digest(&response));
-        let first = Ledger::<S>::with(|ledger| ledger.steps[place].effect.replace(effect));
-        let differing = match first {
-            None => {
-                Ledger::with(|ledger| ledger.latest = self.state.clone());
-                Ledger::<S>::check_latest();
-                return response;
-            }
-            Some(first) if first == effect => return response,
-            Some((state, _)) if state == effect.0 => "responses",
-            Some(_) => "states",
-        };
-        let why =
-            format!("command {} gives the members different {differing}: {DIVERGED}", self.applied);
-        Ledger::<S>::with(|ledger| ledger.fail(why))
-    }
-
-    fn digest(&self) -> u64 {
-        self.state.digest()
-    }
+/// Ends the simulation, without the message of a panic.
+pub fn fail(why: String) -> ! {
+    Ledger::with(|ledger| ledger.fault = Some(why));
+    resume_unwind(Box::new(()))
 }
 
 const DIVERGED: &str = "`apply` must not depend on the order of a `HashMap` or `HashSet`, on a clock, on \
     random numbers or on a `#[serde(skip)]` field";
-const REORDERED: &str = "the state has another digest after a restart: if it writes a set as a list in any \
-    order, sort that, or override `Service::digest`";
+const CHANGED: &str = "an existing command must do the same in both, and the old version must not take a \
+    new field or variant for something else, as `flatten` and `#[serde(other)]` can";
 /// How many commands a report shows, and how much of each.
 const SHOWN: usize = 10;
 const COMMAND_BYTES: usize = 200;

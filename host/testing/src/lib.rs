@@ -29,16 +29,24 @@
 //! After every command it checks that:
 //!
 //! - all members have the same [state](Service::digest), and give the same response;
-//! - the state reads back from a snapshot as it was;
+//! - the command, the response and the state read back as they were;
+//! - a clone of the state does not change with it;
 //! - your invariant holds, and nothing panics.
+//!
+//! [`Simulation::upgrade_to`] plays an [`Upgrade`] to the service's next version.
 //!
 //! A failure names the seed and the last commands. With `CORACLE_SEED=N` in the environment, only that
 //! seed runs, and the members' logs are printed. A seed repeats exactly, unless the service does not.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
+mod checked;
+mod cluster;
+mod equality;
 mod ledger;
 mod storm;
+mod upgrade;
+mod version;
 mod workload;
 
 use std::cell::RefCell;
@@ -47,19 +55,29 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use coracle_product::{Launcher, Sim, Spec, Trace};
-use coracle_server::{Server, Service};
+use coracle_product::{Sim, Trace};
+use coracle_server::Service;
+use coracle_server::service::digest;
 use coracle_sim::chance::Chance;
 
-use ledger::{Checked, Invariant, Ledger};
-use workload::{Generate, Workload};
+use checked::Checked;
+use cluster::Cluster;
+pub use equality::Equality;
+#[doc(hidden)] // For the macro `equality!`.
+pub use equality::detection;
+use ledger::Ledger;
+pub use upgrade::Upgrade;
+use version::Version;
+use workload::Workload;
 
 /// A test of a service. By default it plays 4 seeds of 200 commands each, on three members.
 #[must_use = "a simulation does nothing until it is run"]
 pub struct Simulation<S: Service> {
-    initial: Arc<dyn Fn() -> S + Send + Sync>,
-    generate: Generate<S>,
-    invariant: Invariant<S>,
+    version: Version<S>,
+    settings: Settings,
+}
+
+struct Settings {
     seeds: Range<u64>,
     members: u32,
     commands: u64,
@@ -76,6 +94,8 @@ pub struct Summary {
     pub faults: u64,
     /// How often a member applied a command to a state that came from a snapshot.
     pub applied_after_restore: u64,
+    /// The new commands that were refused during an upgrade.
+    pub refused: u64,
 }
 
 /// Random numbers that depend only on the seed.
@@ -89,45 +109,63 @@ impl<S: Service<Command: Debug>> Simulation<S> {
         initial: impl Fn() -> S + Send + Sync + 'static,
         generate: impl FnMut(&mut Random, &S) -> S::Command + 'static,
     ) -> Self {
-        Self {
+        let version = Version {
             initial: Arc::new(initial),
             generate: Rc::new(RefCell::new(generate)),
             invariant: Rc::new(|_| {}),
-            seeds: 0..4,
-            members: 3,
-            commands: 200,
-            log: (256 << 10, 128),
-        }
+            equality: Equality::new(None, None, None),
+        };
+        let settings = Settings { seeds: 0..4, members: 3, commands: 200, log: (256 << 10, 128) };
+        Self { version, settings }
     }
 
     /// Sets a function that asserts what must hold for every state.
-    pub fn invariant(self, check: impl Fn(&S) + 'static) -> Self {
-        Self { invariant: Rc::new(check), ..self }
+    pub fn invariant(mut self, check: impl Fn(&S) + 'static) -> Self {
+        self.version.invariant = Rc::new(check);
+        self
+    }
+
+    /// Also compares with `==` what is read back, for the types that have it: pass
+    /// [`equality!`]`(YourService)`. This finds fields of the state or a response that are never
+    /// serialized. Without it, commands are compared by their `Debug` text.
+    pub fn equality(mut self, equality: Equality<S>) -> Self {
+        self.version.equality = equality;
+        self
     }
 
     /// Sets the seeds to play.
-    pub fn seeds(self, seeds: Range<u64>) -> Self {
-        Self { seeds, ..self }
+    pub fn seeds(mut self, seeds: Range<u64>) -> Self {
+        self.settings.seeds = seeds;
+        self
     }
 
     /// Sets the number of members.
     ///
     /// # Panics
     /// Unless it is from 2 to 7.
-    pub fn members(self, members: u32) -> Self {
+    pub fn members(mut self, members: u32) -> Self {
         assert!((2..=7).contains(&members), "a simulation has 2 to 7 members, not {members}");
-        Self { members, ..self }
+        self.settings.members = members;
+        self
     }
 
     /// Sets the number of commands per seed.
-    pub fn commands(self, commands: u64) -> Self {
-        Self { commands, ..self }
+    pub fn commands(mut self, commands: u64) -> Self {
+        self.settings.commands = commands;
+        self
     }
 
-    /// Sets the capacity of the [log](Server::log). The default of 256 KiB and 128 entries makes
+    /// Sets the capacity of the [log](coracle_server::Server::log). The default of 256 KiB and 128 entries makes
     /// snapshots frequent, but is too small for very long commands.
-    pub fn log(self, bytes: usize, entries: usize) -> Self {
-        Self { log: (bytes, entries), ..self }
+    pub fn log(mut self, bytes: usize, entries: usize) -> Self {
+        self.settings.log = (bytes, entries);
+        self
+    }
+
+    /// Tests the upgrade from this version of the service to the next. Of `next`, the initial state,
+    /// the generator, the invariant and the equality count; the other options are those of `self`.
+    pub fn upgrade_to<New: Service>(self, next: Simulation<New>) -> Upgrade<S, New> {
+        Upgrade { old: self.version, new: next.version, settings: self.settings, rolls_back: true }
     }
 
     /// Plays all seeds.
@@ -147,6 +185,20 @@ impl<S: Service<Command: Debug>> Simulation<S> {
     /// # Errors
     /// What went wrong, after which commands, and how to replay it.
     pub fn try_run(self) -> Result<Summary, String> {
+        let Self { version, settings } = self;
+        let (log, commands) = (settings.log, settings.commands);
+        settings.play(S::NAME, move |cluster| {
+            let launcher =
+                Checked::<S, 0>::enrol(&version, |state| Ok(state.digest()), |it| Ok(digest(it)));
+            cluster.form(launcher, log);
+            Workload::<S>::new(cluster, 0).send_in_storm(commands);
+        })
+    }
+}
+
+impl Settings {
+    /// Runs a script with each seed.
+    fn play(&self, name: &str, script: impl Fn(&Cluster) + 'static) -> Result<Summary, String> {
         let (seeds, trace) = match std::env::var("CORACLE_SEED") {
             Ok(seed) => {
                 let seed =
@@ -155,41 +207,25 @@ impl<S: Service<Command: Debug>> Simulation<S> {
             }
             Err(_) => (self.seeds.clone().collect(), Trace::Off),
         };
-        let mut summary = Summary::default();
+        let (script, members, mut sum) = (Rc::new(script), self.members, Summary::default());
         for seed in seeds {
-            self.play(seed, trace, &mut summary).map_err(|why| {
-                format!("the service {:?} fails with seed {seed}: {why}\nTo replay it, set CORACLE_SEED={seed}.", S::NAME)
+            let script = Rc::clone(&script);
+            let outcome = Sim::run(seed, trace, move |sim| {
+                script(&Cluster { sim: sim.clone(), members, seed });
+            });
+            let ledger = Ledger::take();
+            outcome.verdict.map_err(|why| {
+                format!(
+                    "the service {name:?} fails with seed {seed}: {}\nTo replay it, set CORACLE_SEED={seed}.",
+                    ledger.report(why)
+                )
             })?;
+            sum.commands += ledger.summary.commands;
+            sum.faults += ledger.summary.faults;
+            sum.applied_after_restore += ledger.summary.applied_after_restore;
+            sum.refused += ledger.summary.refused;
         }
-        Ok(summary)
-    }
-
-    fn play(&self, seed: u64, trace: Trace, summary: &mut Summary) -> Result<(), String> {
-        Ledger::open((self.initial)(), Rc::clone(&self.invariant));
-        let initial = Arc::clone(&self.initial);
-        let launcher =
-            Launcher::new(move || Server::service(Checked::new(initial())).into_server());
-        let spec = Spec { launcher: Some(launcher), log: self.log, ..Spec::default() };
-        let workload = Rc::new(Workload::<S>::new(Rc::clone(&self.generate), seed));
-        let (members, commands, faults) = (self.members, self.commands, Rc::new(RefCell::new(0)));
-        let counted = Rc::clone(&faults);
-        let outcome = Sim::run(seed, trace, move |sim| {
-            Ledger::<S>::check_latest();
-            sim.cluster(members, &spec);
-            // The last commands meet states that all come from the disks.
-            let last = commands.div_ceil(10);
-            workload.start(sim, members, commands - last);
-            counted.replace(storm::rage(sim, members, seed, || workload.is_busy()));
-            storm::restart_all(sim, members);
-            workload.start(sim, members, last);
-            workload.finish(sim, members);
-        });
-        let ledger = Ledger::<S>::close();
-        outcome.verdict.map_err(|why| ledger.report(why))?;
-        summary.commands += ledger.commands();
-        summary.faults += faults.take();
-        summary.applied_after_restore += ledger.applied_after_restore;
-        Ok(())
+        Ok(sum)
     }
 }
 

@@ -1,119 +1,141 @@
 //! The clients of a simulation.
 
 use std::cell::{Cell, RefCell};
+use std::fmt::Debug;
+use std::marker::PhantomData;
 use std::rc::Rc;
 use std::time::Duration;
 
-use coracle_product::{Exit, Sim};
-use coracle_server::{Report, Service};
+use coracle_product::Sim;
+use coracle_server::{Failure, Reason, Service, Session};
 use coracle_sim::chance::Chance;
 
 use crate::Random;
-use crate::ledger::Ledger;
+use crate::cluster::Cluster;
+use crate::ledger::{Ledger, fail};
 
-pub type Generate<S> = Rc<RefCell<dyn FnMut(&mut Random, &S) -> <S as Service>::Command>>;
-
-pub struct Workload<S: Service> {
-    generate: Generate<S>,
+/// The clients of one version.
+pub struct Workload<S> {
+    cluster: Cluster,
+    version: usize,
+    hosts: Vec<usize>,
     random: RefCell<Random>,
     /// The commands that no client has taken yet, and the clients that still run.
     left: Cell<u64>,
-    clients: Cell<u32>,
-    acknowledged: Cell<u64>,
+    clients: Cell<usize>,
+    /// The failure that is expected at present.
+    pub tolerated: Cell<Option<Reason>>,
+    service: PhantomData<S>,
 }
 
-impl<S: Service> Workload<S> {
-    pub fn new(generate: Generate<S>, seed: u64) -> Self {
-        let random = RefCell::new(Random(Chance::new(seed, PURPOSE)));
-        Self {
-            generate,
-            random,
+impl<S: Service<Command: Debug>> Workload<S> {
+    pub fn new(cluster: &Cluster, version: usize) -> Rc<Self> {
+        Rc::new(Self {
+            cluster: cluster.clone(),
+            version,
+            hosts: (0..CLIENTS).map(|_| cluster.sim.add_client_host()).collect(),
+            random: RefCell::new(Random(Chance::new(cluster.seed, PURPOSES[version]))),
             left: Cell::new(0),
             clients: Cell::new(0),
-            acknowledged: Cell::new(0),
-        }
+            tolerated: Cell::new(None),
+            service: PhantomData,
+        })
     }
 
-    /// Starts clients that send this many commands together.
-    pub fn start(self: &Rc<Self>, sim: &Sim, members: u32, commands: u64) {
+    /// Sends this many commands, and waits until all running members have applied them.
+    pub fn send(self: &Rc<Self>, commands: u64) {
+        self.start(commands);
+        while self.is_busy() {
+            self.cluster.sim.sleep(Duration::from_millis(PAUSE_MILLISECONDS));
+        }
+        self.cluster.settle();
+    }
+
+    /// Sends this many commands amid faults, and the last tenth after a restart of all members.
+    pub fn send_in_storm(self: &Rc<Self>, commands: u64) {
+        let Cluster { sim, members, seed } = &self.cluster;
+        let last = commands.div_ceil(10);
+        self.start(commands - last);
+        let faults = crate::storm::rage(sim, *members, *seed, || self.is_busy());
+        Ledger::with(|ledger| ledger.summary.faults += faults);
+        crate::storm::restart_all(sim, *members);
+        self.send(last);
+    }
+
+    fn start(self: &Rc<Self>, commands: u64) {
         self.left.set(commands);
-        self.clients.set(CLIENTS);
-        for _ in 0..CLIENTS {
-            let (workload, handle) = (Rc::clone(self), sim.clone());
-            sim.spawn(move || workload.run_client(&handle, members));
+        self.clients.set(self.hosts.len());
+        for &host in &self.hosts {
+            let workload = Rc::clone(self);
+            self.cluster.sim.spawn(move || workload.run_client(&workload.cluster.sim, host));
         }
     }
 
-    pub fn is_busy(&self) -> bool {
+    fn is_busy(&self) -> bool {
         self.clients.get() > 0
     }
 
-    fn run_client(&self, sim: &Sim, members: u32) {
-        let ids: Vec<u32> = (1..=members).collect();
-        let mut session = sim.session_on(sim.add_client_host(), &ids, None).named(S::NAME);
+    pub fn session(&self) -> Session {
+        self.session_on(self.hosts[0])
+    }
+
+    fn session_on(&self, host: usize) -> Session {
+        let ids: Vec<u32> = self.cluster.ids().collect();
+        let mut session = self.cluster.sim.session_on(host, &ids, None).named(S::NAME);
         session.limit(PATIENCE);
+        session
+    }
+
+    fn run_client(&self, sim: &Sim, host: usize) {
+        let mut session = self.session_on(host);
         while let Some(left) = self.left.get().checked_sub(1) {
             self.left.set(left);
-            let mut random = self.random.borrow_mut();
-            let command =
-                Ledger::<S>::with(|it| self.generate.borrow_mut()(&mut random, &it.latest));
-            let pause = Duration::from_millis(random.below(PAUSE_MILLISECONDS));
-            drop(random);
-            match session.submit::<S>(&command) {
-                Ok(_) => self.acknowledged.update(|count| count + 1),
-                // No fault lasts as long as the client waits.
-                Err(failure) => fail::<S>(sim, members, format!("a command fails: {failure}")),
+            let command = self.generate().unwrap_or_else(|why| fail(why));
+            let pause = Duration::from_millis(self.random.borrow_mut().below(PAUSE_MILLISECONDS));
+            let outcome = session.submit::<S>(&command);
+            if let Err(why) = Ledger::with(|ledger| self.judge(ledger, outcome)) {
+                self.cluster.fail(why);
             }
             sim.sleep(pause);
         }
         self.clients.update(|count| count - 1);
     }
 
-    /// Waits until all members have applied all commands, and checks that each took effect once.
-    pub fn finish(&self, sim: &Sim, members: u32) {
-        while self.is_busy() {
-            sim.sleep(Duration::from_millis(PAUSE_MILLISECONDS));
-        }
-        let applied = |id| sim.status(id).map(|status| (status.applied, status.last.index));
-        sim.until("all members have applied all commands", || {
-            if let Some(why) = trouble(sim, members) {
-                fail::<S>(sim, members, why);
-            }
-            applied(1).is_some_and(|(it, last)| it == last)
-                && (2..=members).all(|id| applied(id) == applied(1))
-        });
-        let (acknowledged, commands) =
-            (self.acknowledged.get(), Ledger::<S>::with(|it| it.commands()));
-        if acknowledged != commands {
-            fail::<S>(
-                sim,
-                members,
-                format!("{acknowledged} commands were acknowledged, and {commands} applied"),
-            );
-        }
+    fn generate(&self) -> Result<S::Command, String> {
+        Ledger::with(|ledger| {
+            let subject = ledger.subject::<S>(self.version);
+            let mut generate = subject.version.generate.borrow_mut();
+            let command = generate(&mut self.random.borrow_mut(), &subject.latest.0);
+            subject.version.check_command(&command).map(|()| command)
+        })
     }
-}
 
-/// Ends the simulation. A member's own trouble is the more likely cause.
-fn fail<S: Service>(sim: &Sim, members: u32, why: String) -> ! {
-    let why = trouble(sim, members).unwrap_or(why);
-    Ledger::<S>::with(|ledger| ledger.fail(why))
-}
-
-/// Finds a member that has stopped, or raised an alarm about the service.
-fn trouble(sim: &Sim, members: u32) -> Option<String> {
-    (1..=members).find_map(|id| {
-        if let Some(Exit::Failed(why)) = sim.exit(id) {
-            return Some(format!("node {id} has stopped: {why}"));
+    fn judge(
+        &self,
+        ledger: &mut Ledger,
+        outcome: Result<S::Response, Failure>,
+    ) -> Result<(), String> {
+        match outcome {
+            Ok(response) => {
+                let digest = (ledger.subject::<S>(self.version).digest_as_oldest)(&response);
+                if digest.is_ok_and(|digest| !ledger.has_response(digest)) {
+                    return Err("a client gets a response that no member gave".to_owned());
+                }
+                ledger.acknowledged += 1;
+            }
+            // No fault lasts as long as the client waits.
+            Err(failure) if Some(failure.reason()) != self.tolerated.get() => {
+                return Err(format!("a command fails: {failure}"));
+            }
+            Err(failure) if failure.reason() == Reason::BadResponse => ledger.acknowledged += 1,
+            Err(_) => ledger.summary.refused += 1,
         }
-        let warnings = Report::new(sim.status(id)?, Vec::new()).warnings();
-        let alarm = warnings.iter().find(|it| ["diverged", "bad_snapshot"].contains(&it.kind))?;
-        Some(format!("node {id} raises an alarm: {alarm}"))
-    })
+        Ok(())
+    }
 }
 
 const CLIENTS: u32 = 3;
 const PAUSE_MILLISECONDS: u64 = 100;
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Separates these random numbers from the simulator's own.
-const PURPOSE: u64 = 100;
+/// Separate each version's random numbers from the simulator's own, and from those of the faults.
+const PURPOSES: [u64; 2] = [100, 102];

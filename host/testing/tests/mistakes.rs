@@ -1,11 +1,14 @@
 //! The simulator passes a correct service, and finds the usual mistakes.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use coracle_server::Service;
-use coracle_testing::{Random, Simulation};
+use coracle_testing::{Random, Simulation, equality};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 const NONE: u8 = 0;
 const MAP_ORDER: u8 = 1;
@@ -148,7 +151,111 @@ fn a_snapshot_that_cannot_be_read_back_is_found() {
 
 #[test]
 fn a_command_that_cannot_be_sent_is_found() {
-    assert_finds(Simulation::new(Skipping::default, |_, _| (1, Some(None))), &["cannot be sent"]);
+    #[derive(Clone, Debug, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Alike {
+        First(u8),
+        Second(Option<u8>),
+    }
+    assert_finds(
+        Simulation::new(Last::default, |_, _| Alike::Second(Some(1))),
+        &["cannot be sent"],
+    );
+}
+
+/// Keeps the last command, and responds with the one before.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Last<T>(Option<T>);
+
+impl<T> Default for Last<T> {
+    fn default() -> Self {
+        Self(None)
+    }
+}
+
+impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> Service for Last<T> {
+    const NAME: &str = "last";
+    type Command = T;
+    type Response = Option<T>;
+
+    fn apply(&mut self, command: T) -> Option<T> {
+        self.0.replace(command)
+    }
+}
+
+#[test]
+fn a_null_inside_an_option_passes() {
+    let any = |random: &mut Random, _: &_| if random.percent(80) { Value::Null } else { 1.into() };
+    Simulation::new(Last::default, any).equality(equality!(Last<Value>)).seeds(0..1).run();
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Unwritten {
+    #[serde(default, skip_serializing)]
+    count: u8,
+}
+
+impl Service for Unwritten {
+    const NAME: &str = "unwritten";
+    type Command = ();
+    type Response = ();
+
+    fn apply(&mut self, (): ()) {
+        self.count = 1;
+    }
+}
+
+#[test]
+fn a_field_that_is_never_serialized_is_found() {
+    let commands = Simulation::new(Last::default, |_, _| Unwritten { count: 7 });
+    assert_finds(commands, &["arrives as Unwritten { count: 0 }", "`skip_serializing`"]);
+
+    let state = Simulation::new(Unwritten::default, |_, _| ()).equality(equality!(Unwritten));
+    assert_finds(state, &["would not survive a restart", "`skip_serializing`"]);
+}
+
+#[test]
+fn a_field_that_a_response_loses_is_found() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Counter;
+    impl Service for Counter {
+        const NAME: &str = "counter";
+        type Command = u8;
+        type Response = Unwritten;
+
+        fn apply(&mut self, count: u8) -> Unwritten {
+            Unwritten { count }
+        }
+    }
+    let simulation = Simulation::new(Counter::default, |_, _| 1).equality(equality!(Counter));
+    assert_finds(simulation, &["the response would not reach its caller", "`skip_serializing`"]);
+}
+
+#[test]
+fn a_state_that_its_clones_share_is_found() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    #[serde(from = "u64", into = "u64")]
+    struct Shared(Arc<Mutex<u64>>);
+    impl From<u64> for Shared {
+        fn from(number: u64) -> Self {
+            Self(Arc::new(Mutex::new(number)))
+        }
+    }
+    impl From<Shared> for u64 {
+        fn from(shared: Shared) -> Self {
+            *shared.0.lock().unwrap()
+        }
+    }
+    impl Service for Shared {
+        const NAME: &str = "shared";
+        type Command = ();
+        type Response = ();
+
+        fn apply(&mut self, (): ()) {
+            *self.0.lock().unwrap() += 1;
+        }
+    }
+    assert_finds(Simulation::new(Shared::default, |_, _| ()), &["applied twice", "`Mutex`"]);
 }
 
 #[test]

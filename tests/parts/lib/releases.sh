@@ -30,3 +30,18 @@ build_release() {
     cp "$source/target/debug/coracle" "$program.new"
     mv "$program.new" "$program"
 }
+
+# Builds a member of a service with the first release that has them, and exports its path.
+build_earlier_service() {
+    local commit=2879136d source="$work/service" program
+    has_commit "$commit" || skip "the history here lacks commit $commit"
+    program=$(realpath -m "$work/earlier-service")
+    export "CORACLE_SERVICE_$commit=$program"
+    mkdir -p "$source/host/server/src/bin"
+    git archive "$commit" | tar --extract --touch --directory "$source"
+    cp -r host/server/tests/server/service/earlier "$source/host/server/src/bin"
+    local -x CARGO_BUILD_BUILD_DIR CARGO_TARGET_DIR=$source/target CARGO_PROFILE_DEV_DEBUG=0
+    CARGO_BUILD_BUILD_DIR=$(realpath -m "$target_dir")
+    (cd "$source" && aside cargo build "${UNOPTIMISED[@]}" --quiet -p coracle-server --bin earlier)
+    cp "$source/target/debug/earlier" "$program"
+}

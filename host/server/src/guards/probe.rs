@@ -3,7 +3,9 @@
 //! They start with bytes that no state machine's query does, so earlier versions refuse them as malformed.
 
 use coracle::{Epoch, Index};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use super::hash::mix;
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Probe<'a> {
@@ -19,6 +21,8 @@ pub enum Probe<'a> {
         #[serde(borrow, with = "serde_bytes")]
         part: &'a [u8],
     },
+    /// Asks for the highest format of a service's snapshot that the member reads, a `u8`.
+    Format,
 }
 
 /// The digest of a state.
@@ -26,10 +30,19 @@ pub enum Probe<'a> {
 pub struct Digest {
     pub value: u64,
     /// Identify the program and the structure of its state. A new version may have other fields, so
-    /// digests are compared only if one of the two is equal.
+    /// digests are compared only if one of the two is equal, or the outlines agree.
     pub build: u64,
     pub shape: u64,
+    /// Version 0.1.0 sends none, and ignores it. So a digest must be the end of its message.
+    #[serde(deserialize_with = "unless_absent")]
+    pub outline: Option<Outline>,
 }
+
+/// What a state shows of its types, as a hash for each group of places in it.
+///
+/// Zero means that nothing is known there, as inside a `None` or an empty collection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outline([[u16; 32]; 2]);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Progress {
@@ -67,9 +80,33 @@ impl<'a> Probe<'a> {
 impl Digest {
     /// Whether the states differ, or `None` if the digests cannot tell.
     pub fn differs_from(self, other: Self) -> Option<bool> {
-        (self.build == other.build || self.shape == other.shape)
+        let agree = self.outline.zip(other.outline).is_some_and(|(ours, theirs)| ours.fits(theirs));
+        (self.build == other.build || self.shape == other.shape || agree)
             .then_some(self.value != other.value)
     }
+}
+
+impl Outline {
+    /// Takes hashes of places, each with a hash of something that was found there, in a fixed order.
+    pub fn of(traits: impl IntoIterator<Item = (u64, u64)>) -> Self {
+        let mut outline = Self::default();
+        for (place, found) in traits {
+            let group = &mut outline.0.as_flattened_mut()[usize::from(place.to_le_bytes()[0] % 64)];
+            let [low, high, ..] = mix(mix(place, found), (*group).into()).to_le_bytes();
+            *group = u16::from_le_bytes([low, high]).max(1);
+        }
+        outline
+    }
+
+    /// Whether nothing suggests that the two states have different types.
+    fn fits(self, other: Self) -> bool {
+        let mut groups = self.0.as_flattened().iter().zip(other.0.as_flattened());
+        groups.all(|(&ours, &theirs)| ours == theirs || ours == 0 || theirs == 0)
+    }
+}
+
+fn unless_absent<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Outline>, D::Error> {
+    Ok(Option::deserialize(deserializer).unwrap_or(None))
 }
 
 impl Probed<Option<String>> {

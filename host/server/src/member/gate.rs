@@ -1,20 +1,23 @@
-//! Asks the other members whether they know a new kind of a service's command, and logs the verdict.
+//! Asks the members with another build whether they understand a service's command, and logs refusals.
 
-use std::collections::BTreeSet;
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-use coracle::{Condition, Index, NodeId, RoleName, StateMachine, Ticks};
+use coracle::{Condition, Index, LongReadiness, NodeId, Part, RoleName, Term, Ticks, Timing};
 use log::{debug, warn};
 
 use super::contacts::Contacts;
+use super::requests::uploads::Held;
 use crate::failure::Failure;
+use crate::failure::reason::UNKNOWN_COMMAND;
+use crate::guards::hash::hash_bytes;
 use crate::guards::probe::{Probe, Probed, Sampled, append};
 use crate::handle::pending::Pending;
 use crate::handle::request::{Ending, Request};
 use crate::handle::submission::{Kind, Submission};
 use crate::inquiry::{BRIEFLY, Inquiries, Task};
 use crate::platform::{HostNode, ThreadMachine};
-use crate::service::{Content, Envelope, Replica, Service, encoding};
+use crate::service::{Check, Content, Document, Envelope, Replica, Service, needs_marks};
 
 /// The gate of a member, whatever its service is.
 pub trait Gate<M: ThreadMachine> {
@@ -25,30 +28,58 @@ pub trait Gate<M: ThreadMachine> {
         now: Ticks,
     ) -> Option<Action<M>>;
 
+    /// Whether a client's command must wait for a check or a verdict, which this requests.
+    fn delays(&self, node: &HostNode<M>, command: Held<'_>) -> bool;
+
     /// Takes part of a command that the leader asks about.
     fn on_sample(&mut self, checksum: u32, length: usize, offset: usize, part: &[u8]) -> Sampled;
 }
 
 pub enum Action<M: ThreadMachine> {
-    Proposed,
+    /// The node has a new entry, or a command that was delayed can go on.
+    Poll,
     Submit(Request<M>),
 }
 
 struct ServiceGate {
     inquiries: Inquiries,
+    /// A member that is silent for this long is not asked.
+    down_after: Ticks,
     /// The end of the log when the member first had a leader.
     replayed_at: Option<Index>,
     /// The command that tells the cluster this member's build.
     announcement: Task<()>,
-    /// A shape, and why it is refused.
-    check: Task<(u64, Option<String>)>,
+    /// Finds members that have left version 0.1.0.
+    census: Task<Vec<NodeId>>,
+    /// The term in which this member leads, and the last entry that may be a verdict.
+    office: Option<(Term, Index)>,
+    running: Vec<Running>,
+    /// When the results of checks expire.
+    expiries: VecDeque<(Ticks, u64)>,
     /// The checksum of the command that the leader is sending, and its bytes so far.
     sample: (u32, Vec<u8>),
 }
 
-pub fn open<S: Service>(inquiries: Inquiries) -> Box<dyn Gate<Replica<S>>> {
-    let (announcement, check, sample) = (Task::NONE, Task::NONE, (0, Vec::new()));
-    Box::new(ServiceGate { inquiries, replayed_at: None, announcement, check, sample })
+struct Running {
+    id: u64,
+    /// A member collects the parts of one command at a time.
+    is_exclusive: bool,
+    /// Yields `None` if too few members have answered.
+    task: Task<Option<Check>>,
+}
+
+pub fn open<S: Service>(inquiries: Inquiries, timing: Timing) -> Box<dyn Gate<Replica<S>>> {
+    Box::new(ServiceGate {
+        inquiries,
+        down_after: timing.election_min.max(BRIEFLY),
+        replayed_at: None,
+        announcement: Task::NONE,
+        census: Task::NONE,
+        office: None,
+        running: Vec::new(),
+        expiries: VecDeque::new(),
+        sample: (0, Vec::new()),
+    })
 }
 
 impl<S: Service> Gate<Replica<S>> for ServiceGate {
@@ -58,7 +89,27 @@ impl<S: Service> Gate<Replica<S>> for ServiceGate {
         contacts: &Contacts,
         now: Ticks,
     ) -> Option<Action<Replica<S>>> {
-        self.judge(node, contacts, now).or_else(|| self.announce(node))
+        let has_settled = self.observe(node);
+        self.take_census(node, contacts);
+        self.start_checks(node, contacts);
+        let has_results = self.finish_checks(node.machine(), now);
+        if self.log_verdict(node) || has_results || has_settled {
+            return self.announce(node).or(Some(Action::Poll));
+        }
+        self.announce(node)
+    }
+
+    fn delays(&self, node: &HostNode<Replica<S>>, command: Held<'_>) -> bool {
+        let (replica, mut admission) = (node.machine(), node.machine().admission());
+        if admission.is_uniform(replica.ledger(), replica.build()) {
+            return false;
+        }
+        let content = postcard::from_bytes(command.bytes).map(|it: Envelope<'_>| it.content);
+        let Ok(Content::Command { shape, bytes }) = content else { return false };
+        let id = *command.id.get_or_insert_with(|| hash_bytes(bytes));
+        matches!(admission.check(id, bytes), Check::Running)
+            || command.is_next
+                && !admission.is_decided(replica.ledger(), u64::from_le_bytes(shape), bytes)
     }
 
     fn on_sample(&mut self, checksum: u32, length: usize, offset: usize, part: &[u8]) -> Sampled {
@@ -72,12 +123,31 @@ impl<S: Service> Gate<Replica<S>> for ServiceGate {
         if bytes.len() != length {
             return Sampled::Incomplete;
         }
-        encoding::decode_all::<S::Command>(bytes)
-            .map_or_else(|why| Sampled::Fails(shorten(why)), |_| Sampled::Decodes)
+        Replica::<S>::understands(bytes)
+            .map_or_else(|why| Sampled::Fails(shorten(why)), |()| Sampled::Decodes)
     }
 }
 
 impl ServiceGate {
+    /// Tells the replica about the members and the log. Returns whether a verdict has been applied.
+    fn observe<S: Service>(&mut self, node: &HostNode<Replica<S>>) -> bool {
+        let (raft, mut admission) = (node.raft(), node.machine().admission());
+        let servers = raft.configuration().members.iter().filter(|it| !it.is_witness());
+        let others = admission.others.get_or_insert_default();
+        others.clear();
+        others.extend(servers.map(|it| it.member.id).filter(|id| *id != raft.member().id));
+        let term = (raft.role() == RoleName::Leader).then(|| raft.term());
+        if self.office.map(|(term, _)| term) != term {
+            self.office = term.map(|term| (term, raft.last().index));
+            self.running.clear();
+            admission.wanted.clear();
+            admission.checks.clear();
+            admission.reset();
+        }
+        let is_settled = self.office.is_some_and(|(_, last)| raft.applied() >= last);
+        !std::mem::replace(&mut admission.is_settled, is_settled) && is_settled
+    }
+
     /// Submits this member's build, unless the cluster knows it.
     fn announce<S: Service>(&mut self, node: &HostNode<Replica<S>>) -> Option<Action<Replica<S>>> {
         self.announcement.poll();
@@ -85,8 +155,8 @@ impl ServiceGate {
         raft.leader().filter(|_| raft.condition() == Condition::Ready)?;
         let is_replayed = raft.applied() >= *self.replayed_at.get_or_insert(raft.commit());
         let (member, build) = (raft.member().id, replica.build());
-        if !is_replayed || self.announcement.is_running() || replica.build_of(member) == Some(build)
-        {
+        let is_known = replica.ledger().builds.get(&member) == Some(&build);
+        if !is_replayed || self.announcement.is_running() || is_known {
             return None;
         }
         let (promise, pending) = Pending::new(Failure::Unknown);
@@ -107,104 +177,163 @@ impl ServiceGate {
         Some(Action::Submit(Request::Submit(submission, Box::new(done))))
     }
 
-    /// Checks the command that the leader's replica is waiting for.
-    fn judge<S: Service>(
-        &mut self,
-        node: &mut HostNode<Replica<S>>,
-        contacts: &Contacts,
-        now: Ticks,
-    ) -> Option<Action<Replica<S>>> {
-        let (raft, replica) = (node.raft(), node.machine());
-        let (id, mut admission) = (raft.member().id, replica.admission());
-        let servers = raft.configuration().members.iter().filter(|it| !it.is_witness());
-        admission.others.clear();
-        admission.others.extend(servers.map(|it| it.member.id).filter(|other| *other != id));
-        let leads = raft.role() == RoleName::Leader;
-        admission.checked.retain(|_, checked| leads && now < checked.until);
-        if !leads {
-            (admission.wanted, self.check) = (None, Task::NONE);
-            return None;
-        }
-        if !self.check.is_running() {
-            let (shape, command) = admission.wanted.take()?;
-            let places = contacts.others(node, |it| !it.is_witness());
-            let other = |id: &NodeId| Other {
-                id: *id,
-                address: places.iter().find(|(other, _)| other == id).map(|(_, at)| *at),
-                build: replica.build_of(*id),
-            };
-            let others = admission.others.iter().map(other).collect();
-            let own = encoding::decode_all::<S::Command>(&command).map(|_| replica.build());
+    /// Asks for versions while snapshots fail, since a full log takes no announcements.
+    fn take_census<S: Service>(&mut self, node: &HostNode<Replica<S>>, contacts: &Contacts) {
+        let (replica, mut admission) = (node.machine(), node.machine().admission());
+        let earlier: Vec<_> = admission.earlier(replica.ledger()).collect();
+        let is_needed = !earlier.is_empty() && replica.faults().snapshot.get().is_some();
+        if is_needed && !self.census.is_running() {
+            let members = contacts.others(node, |it| earlier.contains(&it.member.id));
             let inquiries = self.inquiries.clone();
-            self.check = Task::new(async move {
-                let refusal = match own {
-                    Ok(build) => check(&inquiries, &command, build, others).await.err(),
-                    Err(why) => Some(unknown_to(id, &shorten(why))),
-                };
-                (shape, refusal)
+            self.census = Task::new(async move {
+                let mut upgraded = Vec::new();
+                for (id, at) in members {
+                    let format = inquiries.probe::<u8>(&[at], Probe::Format, BRIEFLY).await;
+                    upgraded.extend(matches!(format, Probed::Answer(2..)).then_some(id));
+                }
+                inquiries.sleep(BRIEFLY).await;
+                upgraded
             });
         }
-        let (shape, refusal) = self.check.poll()?;
-        admission.note(shape, refusal.is_some(), now.plus(VERDICT_LIFE));
-        drop(admission);
-        if replica.refusal_of(shape) == refusal.as_deref() {
-            return None;
+        admission.upgraded.extend(self.census.poll().into_iter().flatten());
+    }
+
+    fn start_checks<S: Service>(&mut self, node: &HostNode<Replica<S>>, contacts: &Contacts) {
+        loop {
+            let fits = |(_, command): &mut (u64, Vec<u8>)| match command.len() > PART_BYTES {
+                true => self.running.is_empty(),
+                false => {
+                    self.running.len() < CHECKS && !self.running.iter().any(|it| it.is_exclusive)
+                }
+            };
+            let wanted = node.machine().admission().wanted.pop_front_if(fits);
+            let Some((id, command)) = wanted else { return };
+            let is_exclusive = command.len() > PART_BYTES;
+            let (survey, inquiries) =
+                (self.survey(node, contacts, &command), self.inquiries.clone());
+            let task = Task::new(async move {
+                match survey {
+                    Ok(survey) => survey.run(&inquiries, &command).await,
+                    Err(why) => Some(Check::Refused(why)),
+                }
+            });
+            self.running.push(Running { id, is_exclusive, task });
         }
-        refusal.iter().for_each(|why| warn!("Node {id} refuses a command: {why}"));
-        let verdict: <Replica<S> as StateMachine>::Command<'_> =
-            Envelope::new(Content::Verdict { shape, refusal: refusal.as_deref() });
-        let proposed = node.propose(&verdict);
-        // The command is checked again when its client retries.
-        proposed.inspect_err(|why| debug!("a verdict is not logged: {why:?}")).ok()?;
-        Some(Action::Proposed)
+    }
+
+    /// Decides whom to ask about a command, unless the leader can refuse it alone.
+    fn survey<S: Service>(
+        &self,
+        node: &HostNode<Replica<S>>,
+        contacts: &Contacts,
+        command: &[u8],
+    ) -> Result<Survey, String> {
+        let (raft, replica) = (node.raft(), node.machine());
+        let (own, ledger) = (raft.member().id, replica.ledger());
+        Replica::<S>::understands(command).map_err(|why| unknown_to(own, &shorten(why)))?;
+        let has_marks = Document::parse(command)?.has_marks();
+        if let Some(id) = replica.admission().earlier(ledger).find(|id| has_marks && *id != own) {
+            return Err(unknown_to(id, &needs_marks(id)));
+        }
+        let members = &raft.configuration().members;
+        let differs = |it: &coracle::Member| {
+            let id = it.member.id;
+            !it.is_witness() && id != own && ledger.builds.get(&id) != Some(&replica.build())
+        };
+        let is_down = |member: &coracle::Member| {
+            let progress =
+                raft.peers().find(|it| it.member == member.member).and_then(|it| it.progress);
+            progress.is_none_or(|it| it.silent_for >= self.down_after)
+        };
+        let has_majority = [Part::is_in_new_half, Part::is_in_old_half].into_iter().all(|half| {
+            let voters = members.iter().filter(|it| half(it.part));
+            let skipped = voters.clone().filter(|it| differs(it) && is_down(it)).count();
+            skipped == 0 || 2 * skipped < voters.count()
+        });
+        let is_asked = |it: &coracle::Member| differs(it) && !is_down(it);
+        let asked = contacts.others(node, is_asked);
+        let is_located = |it: &coracle::Member| asked.iter().any(|(id, _)| *id == it.member.id);
+        let is_enough = has_majority && members.iter().filter(|it| is_asked(it)).all(is_located);
+        Ok(Survey { asked, is_enough })
+    }
+
+    /// Returns whether a check has ended.
+    fn finish_checks<S: Service>(&mut self, replica: &Replica<S>, now: Ticks) -> bool {
+        let (mut admission, before) = (replica.admission(), self.running.len());
+        while let Some((_, id)) = self.expiries.pop_front_if(|(at, _)| *at <= now) {
+            if !matches!(admission.checks.get(&id), Some(Check::Running)) {
+                admission.checks.remove(&id);
+            }
+        }
+        self.running.retain_mut(|Running { id, task, .. }| {
+            let Some(result) = task.poll() else { return true };
+            if let Some(Check::Refused(why)) = &result {
+                warn!("a command is refused: {why}");
+            }
+            match result {
+                Some(check) => admission.checks.insert(*id, check),
+                None => admission.checks.remove(id),
+            };
+            self.expiries.push_back((now.plus(RESULT_LIFE), *id));
+            false
+        });
+        self.running.len() < before
+    }
+
+    /// Proposes the verdict that a command is waiting for. Returns whether there was one.
+    fn log_verdict<S: Service>(&mut self, node: &mut HostNode<Replica<S>>) -> bool {
+        let verdict = node.machine().admission().verdict.take();
+        let Some((verdict, (_, last))) = verdict.zip(self.office.as_mut()) else { return false };
+        // A long command that was admitted as refused must not find its refusal lifted.
+        if verdict.refusal.is_none() && node.long_readiness() == LongReadiness::Busy {
+            return false;
+        }
+        // After a failure, the command asks again when its client retries.
+        let proposed = node.propose(&Envelope::of(&verdict));
+        let Ok(entry) = proposed.inspect_err(|why| debug!("a verdict is not logged: {why:?}"))
+        else {
+            return false;
+        };
+        *last = entry.index;
+        node.machine().admission().is_settled = false;
+        true
     }
 }
 
-struct Other {
-    id: NodeId,
-    address: Option<SocketAddr>,
-    /// What it announced last.
-    build: Option<u64>,
+/// The members with another build that are not down.
+struct Survey {
+    asked: Vec<(NodeId, SocketAddr)>,
+    /// Whether the cluster would keep a majority if all others failed to understand the command.
+    is_enough: bool,
 }
 
-/// Finds a member that does not know a command which the leader's build knows.
-async fn check(
-    inquiries: &Inquiries,
-    command: &[u8],
-    build: u64,
-    others: Vec<Other>,
-) -> Result<(), String> {
-    let (mut knowing, mut silent) = (BTreeSet::from([build]), Vec::new());
-    for other in others {
-        if other.build.is_some_and(|build| knowing.contains(&build)) {
-            continue;
+impl Survey {
+    async fn run(self, inquiries: &Inquiries, command: &[u8]) -> Option<Check> {
+        let mut is_complete = self.is_enough;
+        for (id, address) in self.asked {
+            match ask(inquiries, address, command).await {
+                Some(Ok(())) => {}
+                Some(Err(why)) => return Some(Check::Refused(unknown_to(id, &why))),
+                None => is_complete = false,
+            }
         }
-        match ask(inquiries, other.address, command).await {
-            Some(Ok(())) => knowing.extend(other.build),
-            Some(Err(why)) => return Err(unknown_to(other.id, &why)),
-            None => silent.push(other),
+        if !is_complete {
+            inquiries.sleep(PAUSE).await;
         }
-    }
-    // A member that has never announced a build has never served either.
-    match silent.iter().find(|it| it.build.is_some_and(|build| !knowing.contains(&build))) {
-        Some(Other { id, .. }) => Err(format!(
-            "node {id} runs another build and does not answer, so it may not know this command: \
-             start, upgrade or remove it"
-        )),
-        None => Ok(()),
+        is_complete.then_some(Check::Understood)
     }
 }
 
 /// Sends a member the command, one datagram at a time. `None` if it does not answer.
 async fn ask(
     inquiries: &Inquiries,
-    address: Option<SocketAddr>,
+    address: SocketAddr,
     command: &[u8],
 ) -> Option<Result<(), String>> {
     let (checksum, length) = (crc32fast::hash(command), command.len());
     for (offset, part) in (0..).step_by(PART_BYTES).zip(command.chunks(PART_BYTES)) {
         let probe = Probe::Sample { checksum, length, offset, part };
-        match inquiries.probe(&[address?], probe, BRIEFLY).await {
+        match inquiries.probe(&[address], probe, BRIEFLY).await {
             Probed::Answer(Sampled::Incomplete) => {}
             Probed::Answer(Sampled::Decodes) => return Some(Ok(())),
             Probed::Answer(Sampled::Fails(why)) => return Some(Err(why)),
@@ -216,7 +345,7 @@ async fn ask(
 }
 
 fn unknown_to(id: NodeId, why: &str) -> String {
-    format!("node {id} does not know this command ({why}): upgrade all members first")
+    format!("node {id} {UNKNOWN_COMMAND} ({why}): upgrade all members first")
 }
 
 /// A reason must fit a datagram.
@@ -225,8 +354,12 @@ fn shorten(mut why: String) -> String {
     why
 }
 
-/// How long a verdict counts before the members are asked again.
-const VERDICT_LIFE: Ticks = Ticks(2_000_000);
+/// How long the result of a check counts before the members are asked again.
+const RESULT_LIFE: Ticks = Ticks(2_000_000);
+/// The wait before an incomplete check is repeated.
+const PAUSE: Ticks = Ticks(20_000);
+/// The checks that run at once.
+const CHECKS: usize = 64;
 const PART_BYTES: usize = 1000;
 const SAMPLE_BYTES: usize = 64 << 20;
 const REASON_BYTES: usize = 300;

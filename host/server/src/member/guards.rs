@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use coracle::message::{Admin, Answer, Refusal, Want};
 use coracle::wire::ClientRoute;
-use coracle::{Change, ClientRequest, RoleName, Ticks};
+use coracle::{Change, ClientRequest, RoleName, Ticks, Timing};
 use log::{error, warn};
 
 use super::Member;
@@ -34,13 +34,13 @@ pub struct Checks<M> {
     pub gate: Option<OpenGate<M>>,
 }
 
-type OpenGate<M> = fn(Inquiries) -> Box<dyn Gate<M>>;
+type OpenGate<M> = fn(Inquiries, Timing) -> Box<dyn Gate<M>>;
 
 pub struct Guards<M> {
     /// Present if the machine has a name.
     pub vetting: Option<Box<Vetting>>,
     pub comparison: Option<Box<Comparison<M>>>,
-    gate: Option<Box<dyn Gate<M>>>,
+    pub gate: Option<Box<dyn Gate<M>>>,
     has_bad_snapshot: bool,
 }
 
@@ -55,7 +55,7 @@ impl<M: ThreadMachine> Guards<M> {
         Ok(Self {
             vetting: settings.name().map(vetting),
             comparison: checks.digest.map(comparison),
-            gate: checks.gate.map(|open| open(inquiries.clone())),
+            gate: checks.gate.map(|open| open(inquiries.clone(), settings.timing)),
             has_bad_snapshot: false,
         })
     }
@@ -82,7 +82,7 @@ impl<M: ThreadMachine> Member<M> {
         node.report_machine(diverged_from, fault.is_some());
         match guards.gate.as_mut().and_then(|gate| gate.update(node, contacts, now)) {
             Some(Action::Submit(request)) => self.on_request(now, request),
-            Some(Action::Proposed) => {}
+            Some(Action::Poll) => {}
             None => return false,
         }
         true
@@ -141,6 +141,7 @@ impl<M: ThreadMachine> Member<M> {
         let Self { guards, node, environment, .. } = self;
         match probe {
             Probe::Name => probe::append(Vec::new(), &self.settings.name().map(Name::as_str)),
+            Probe::Format => probe::append(Vec::new(), &2_u8),
             Probe::Digest { epoch, index, leader } => {
                 let comparison = guards.comparison.as_mut();
                 let progress = comparison

@@ -56,7 +56,7 @@ impl<M: ThreadMachine> Member<M> {
         loop {
             let event = match self.node.poll(&mut self.outgoing) {
                 Ok(event) => event,
-                Err(error) => return self.on_stopped(&error),
+                Err(error) => return self.on_stopped(&error).map_err(|it| self.explain(it)),
             };
             match event {
                 Some(Event::Send { to: Destination::Peer(id, address), datagram }) => {

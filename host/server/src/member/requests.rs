@@ -22,7 +22,7 @@ use crate::keys::sealing::Addressee;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{CLUSTER, ThreadMachine};
 use crate::transfer::{CommandId, Echo, Extension, FULL_BYTES, Step, TransferReply};
-use uploads::Sender;
+use uploads::{Held, Sender};
 
 impl<M: ThreadMachine> Member<M> {
     /// Handles a request or a reply. Returns false for other datagrams, which the node drops and counts.
@@ -137,7 +137,9 @@ impl<M: ThreadMachine> Member<M> {
             }
         }
         if let Want::Command { command, .. } = request.request.want
-            && (after.is_some() || command.len() > self.node.short_command_limit())
+            && (after.is_some()
+                || command.len() > self.node.short_command_limit()
+                || self.guards.gate.is_some())
             && self.holds(from, &request, after, out)
         {
             return;
@@ -150,7 +152,7 @@ impl<M: ThreadMachine> Member<M> {
         }
     }
 
-    /// Holds a command whose predecessor is missing, or that needs several entries.
+    /// Holds a command whose predecessor is missing, that needs several entries, or that the gate delays.
     #[inline(never)]
     fn holds(
         &mut self,
@@ -161,8 +163,13 @@ impl<M: ThreadMachine> Member<M> {
     ) -> bool {
         let Want::Command { command, .. } = request.request.want else { return false };
         let is_next = after.is_none_or(|(session, number)| self.node.has_proposed(session, number));
-        if is_next && command.len() <= self.node.short_command_limit() || !self.is_leading(request)
-        {
+        if !self.is_leading(request) {
+            return false;
+        }
+        let held = Held { bytes: command, is_next, id: &mut None };
+        if self.guards.gate.as_ref().is_some_and(|gate| gate.delays(&self.node, held)) {
+            self.run_chores_now();
+        } else if is_next && command.len() <= self.node.short_command_limit() {
             return false;
         }
         if !self.node.repeat_command(from, request)
@@ -243,7 +250,17 @@ impl<M: ThreadMachine> Member<M> {
         let mut reports = Vec::new();
         let keep =
             &mut |sender, report, bitmap: &[u8]| reports.push((sender, report, bitmap.to_vec()));
-        let has_delivered = self.uploads.poll(&mut self.node, &mut self.commands, self.now, keep);
+        let (gate, mut has_delayed) = (self.guards.gate.as_ref(), false);
+        let delays = &mut |node: &_, held: Held<'_>| {
+            let is_delayed = gate.is_some_and(|gate| gate.delays(node, held));
+            has_delayed |= is_delayed;
+            is_delayed
+        };
+        let has_delivered =
+            self.uploads.poll(&mut self.node, &mut self.commands, self.now, delays, keep);
+        if has_delayed {
+            self.run_chores_now();
+        }
         let mut buffer = [0; DATAGRAM_BYTES as usize];
         for (sender, report, bitmap) in &reports {
             if let Some(reply) = report.write(self.echo(*sender), bitmap, &mut buffer) {

@@ -5,15 +5,15 @@ use std::net::UdpSocket;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::Service;
 use super::handle::ServiceHandle;
 use super::replica::Replica;
+use super::{Service, encoding};
 use crate::keys::keyring::Keyring;
 use crate::member::open_gate;
 use crate::server::Server;
 
 /// Builds a member of a [`Service`]. It needs an [`id`](Self::id), and either
-/// [`members`](Self::members), or [`listen`](Self::listen) and [`join`](Self::join).
+/// [`members`](Self::members), or [`join`](Self::join) with an address of its own.
 #[must_use = "a member runs once it is started"]
 pub struct Builder<S: Service> {
     server: Server<Replica<S>>,
@@ -25,9 +25,15 @@ impl<S: Service> Server<Replica<S>> {
         let replica = Replica::new(initial.clone());
         let faults = replica.faults().clone();
         let shared = faults.clone();
+        // A clone that shares data with the running state does not stay initial.
+        let encoded = faults.is_shared().then(|| encoding::encode_state(&initial).ok()).flatten();
+        let fresh = move || match encoded.as_ref().map(|it| encoding::decode(&it.bytes)) {
+            Some(decoded) => decoded.expect("it was read back before"),
+            None => initial.clone(),
+        };
         let mut server = Self::new(replica)
             .name(S::NAME)
-            .constructor(move || Replica::with_faults(initial.clone(), shared.clone()))
+            .constructor(move || Replica::with_faults(fresh(), shared.clone()))
             // A replica verifies its own, and more strictly.
             .trust_snapshots();
         server.settings.bad_snapshot = faults.snapshot;

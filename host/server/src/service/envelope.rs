@@ -4,6 +4,7 @@ use coracle::NodeId;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::ledger::{Build, Subject, Verdict};
 use super::{Service, encoding};
 use crate::failure::Failure;
 
@@ -25,10 +26,16 @@ pub enum Content<'a> {
         bytes: &'a [u8],
     },
     /// A member runs this build of this service.
-    Started { name: &'a str, member: NodeId, build: u64 },
+    Started { name: &'a str, member: NodeId, build: Build },
     /// Commands of this shape are refused from here on, or no longer.
-    Verdict {
+    ShapeVerdict {
         shape: u64,
+        #[serde(borrow)]
+        refusal: Option<&'a str>,
+    },
+    /// The same for the commands whose bytes have this hash. Version 0.1.0 cannot decode it.
+    CommandVerdict {
+        id: u64,
         #[serde(borrow)]
         refusal: Option<&'a str>,
     },
@@ -50,6 +57,14 @@ impl<'a> Envelope<'a> {
     pub(crate) const fn new(content: Content<'a>) -> Self {
         Self { magic: MAGIC, content }
     }
+
+    pub(crate) fn of(verdict: &'a Verdict) -> Self {
+        let refusal = verdict.refusal.as_deref();
+        Self::new(match verdict.subject {
+            Subject::Shape(shape) => Content::ShapeVerdict { shape, refusal },
+            Subject::Command(id) => Content::CommandVerdict { id, refusal },
+        })
+    }
 }
 
 /// Encodes a command, and passes its envelope to `send`.
@@ -57,7 +72,7 @@ pub fn wrap<S: Service, T>(
     command: &S::Command,
     send: impl FnOnce(&Envelope<'_>) -> T,
 ) -> Result<T, Failure> {
-    let encoded = encoding::encode_verified(command)
+    let encoded = encoding::encode_command(command)
         .map_err(|why| Failure::Refused(format!("the command cannot be sent, because {why}")))?;
     let shape = encoded.shape.to_le_bytes();
     Ok(send(&Envelope::new(Content::Command { shape, bytes: &encoded.bytes })))
@@ -71,7 +86,9 @@ impl Reply {
             ))
         };
         match self {
-            Self::Applied(bytes) => encoding::decode(&bytes).map_err(|why| lost("decoded", why)),
+            Self::Applied(bytes) => {
+                encoding::decode_response(&bytes).map_err(|why| lost("decoded", why))
+            }
             Self::Unencodable(why) => Err(lost("encoded", why)),
             Self::Refused(why) => Err(Failure::Refused(why)),
         }

@@ -1,4 +1,4 @@
-//! Hashes a serde value twice in one pass: its content, and the names that a reader must know.
+//! Hashes a serde value in one pass: its content, and what it shows of its types.
 
 use std::any::type_name;
 use std::collections::BTreeSet;
@@ -7,30 +7,30 @@ use serde::de::value::Error;
 use serde::ser::{self, Serialize, Serializer};
 
 use crate::guards::hash::{hash_bytes, mix};
+use crate::guards::probe::Outline;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fingerprint {
     /// Depends on all data, but not on the order of a map's entries.
     pub digest: u64,
-    /// Depends on the fields, variants and kinds of values that occur, but not on the data.
+    /// Depends on the fields, variants and kinds of values that occur. Version 0.1.0 admits commands by it.
     pub shape: u64,
 }
 
 /// The order of a sequence counts, unless it is that of a hash set or a heap.
 pub fn ordered(value: &impl Serialize) -> Result<Fingerprint, String> {
-    take(value, true)
+    Walk::new(true).take(value)
 }
 
 /// The order of a sequence never counts, since restoring a set may change it.
 pub fn unordered(value: &impl Serialize) -> Result<Fingerprint, String> {
-    take(value, false)
+    Walk::new(false).take(value)
 }
 
-fn take(value: &impl Serialize, is_ordered: bool) -> Result<Fingerprint, String> {
-    let mut walk = Walk { is_ordered, features: BTreeSet::new(), last: 0 };
-    let digest = value.serialize(Place { walk: &mut walk, path: 0 });
-    let digest = digest.map_err(|error| error.to_string())?;
-    Ok(Fingerprint { digest, shape: walk.features.into_iter().fold(0, mix) })
+/// The shape and the outline of a state.
+pub fn outline(value: &impl Serialize) -> Result<(u64, Outline), String> {
+    let mut walk = Walk { traits: Some(BTreeSet::new()), ..Walk::new(true) };
+    Ok((walk.take(value)?.shape, Outline::of(walk.traits.into_iter().flatten())))
 }
 
 struct Walk {
@@ -38,6 +38,8 @@ struct Walk {
     /// A hash of each kind of value with the names that lead to it, and the one that was added last.
     features: BTreeSet<u64>,
     last: u64,
+    /// For an outline: places, and what their values show of their type.
+    traits: Option<BTreeSet<(u64, u64)>>,
 }
 
 /// Hashes one value.
@@ -45,6 +47,7 @@ struct Place<'w> {
     walk: &'w mut Walk,
     /// A hash of the names that lead here.
     path: u64,
+    depth: u64,
 }
 
 /// Hashes the parts of a value.
@@ -56,6 +59,9 @@ struct Parts<'w> {
     parts: u64,
     /// The hash of the key whose value is next, and the path of that value.
     key: (u64, u64),
+    /// The value's own place, and a hash of its names so far.
+    origin: u64,
+    names: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -73,8 +79,34 @@ enum Kind {
     Map,
 }
 
+impl Walk {
+    const fn new(is_ordered: bool) -> Self {
+        Self { is_ordered, features: BTreeSet::new(), last: 0, traits: None }
+    }
+
+    fn take(&mut self, value: &impl Serialize) -> Result<Fingerprint, String> {
+        let digest = value.serialize(Place { walk: self, path: 0, depth: 0 });
+        let digest = digest.map_err(|error| error.to_string())?;
+        Ok(Fingerprint { digest, shape: self.features.iter().copied().fold(0, mix) })
+    }
+
+    fn show(&mut self, place: u64, shown: u64) {
+        if let Some(traits) = &mut self.traits {
+            traits.insert((place, shown));
+        }
+    }
+}
+
 impl<'w> Place<'w> {
+    const fn id(&self) -> u64 {
+        mix(self.path, self.depth)
+    }
+
     fn note(&mut self, kind: Kind, content: u64) -> u64 {
+        // `None` shows nothing of the type inside.
+        if !matches!(kind, Kind::None) {
+            self.walk.show(self.id(), kind as u64);
+        }
         let feature = mix(self.path, kind as u64);
         if std::mem::replace(&mut self.walk.last, feature) != feature {
             self.walk.features.insert(feature);
@@ -83,21 +115,23 @@ impl<'w> Place<'w> {
     }
 
     /// Enters a variant, and returns its hash.
-    fn enter(&mut self, variant: &str) -> u64 {
+    fn enter(&mut self, (index, variant): (u32, &str)) -> u64 {
         let name = hash_bytes(variant.as_bytes());
+        self.walk.show(mix(self.id(), index.into()), name);
         self.path = mix(self.path, name);
         self.note(Kind::Variant, name)
     }
 
-    fn open(mut self, kind: Kind, variant: Option<&str>, is_ordered: bool) -> Parts<'w> {
+    fn open(mut self, kind: Kind, variant: Option<(u32, &str)>, is_ordered: bool) -> Parts<'w> {
         let variant = variant.map_or(0, |variant| self.enter(variant));
-        Parts { head: self.note(kind, variant), place: self, is_ordered, parts: 0, key: (0, 0) }
+        let (head, origin, names) = (self.note(kind, variant), self.id(), is_ordered.into());
+        Parts { head, place: self, is_ordered, parts: 0, key: (0, 0), origin, names }
     }
 }
 
 impl Parts<'_> {
     fn hash<T: Serialize + ?Sized>(&mut self, path: u64, value: &T) -> Result<u64, Error> {
-        value.serialize(Place { walk: self.place.walk, path })
+        value.serialize(Place { walk: self.place.walk, path, depth: self.place.depth + 1 })
     }
 
     fn add(&mut self, part: u64) {
@@ -119,7 +153,11 @@ impl Parts<'_> {
 
     fn key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
         let (path, key) = (self.place.path, self.hash(self.place.path, key)?);
-        self.key = (key, if is_name::<T>() { mix(path, key) } else { path });
+        self.key = (key, path);
+        if is_name::<T>() {
+            self.key.1 = mix(path, key);
+            self.names = self.names.wrapping_add(key);
+        }
         Ok(())
     }
 
@@ -130,6 +168,7 @@ impl Parts<'_> {
             // The variant of a `#[serde(tag)]` enum, to which the fields after it belong.
             self.place.path = mix(path, value);
             self.place.note(Kind::Variant, value);
+            self.names = self.names.wrapping_add(value);
         }
         self.add(mix(key, value));
         Ok(())
@@ -139,10 +178,15 @@ impl Parts<'_> {
         self.key(name)?;
         self.value(value)
     }
+
+    fn close(self) -> Result<u64, Error> {
+        self.place.walk.show(self.origin, mix(self.names, 0));
+        Ok(mix(self.head, self.parts))
+    }
 }
 
 /// Data in an owned type is a `String`. A bare `str` is a name that serde's derived code supplies.
-fn is_name<T: ?Sized>() -> bool {
+pub fn is_name<T: ?Sized>() -> bool {
     type_name::<T>() == type_name::<str>()
 }
 
@@ -219,6 +263,7 @@ impl<'w> Serializer for Place<'w> {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<u64, Error> {
+        self.walk.show(self.id(), Kind::Some as u64);
         Ok(mix(Kind::Some as u64, value.serialize(self)?))
     }
 
@@ -233,10 +278,10 @@ impl<'w> Serializer for Place<'w> {
     fn serialize_unit_variant(
         mut self,
         _: &'static str,
-        _: u32,
+        index: u32,
         variant: &'static str,
     ) -> Result<u64, Error> {
-        Ok(self.enter(variant))
+        Ok(self.enter((index, variant)))
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(
@@ -250,11 +295,11 @@ impl<'w> Serializer for Place<'w> {
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
         mut self,
         _: &'static str,
-        _: u32,
+        index: u32,
         variant: &'static str,
         value: &T,
     ) -> Result<u64, Error> {
-        let variant = self.enter(variant);
+        let variant = self.enter((index, variant));
         Ok(mix(variant, value.serialize(self)?))
     }
 
@@ -285,11 +330,11 @@ impl<'w> Serializer for Place<'w> {
     fn serialize_tuple_variant(
         self,
         _: &'static str,
-        _: u32,
+        index: u32,
         variant: &'static str,
         _: usize,
     ) -> Result<Parts<'w>, Error> {
-        Ok(self.open(Kind::Sequence, Some(variant), true))
+        Ok(self.open(Kind::Sequence, Some((index, variant)), true))
     }
 
     fn serialize_map(self, _: Option<usize>) -> Result<Parts<'w>, Error> {
@@ -303,19 +348,31 @@ impl<'w> Serializer for Place<'w> {
     fn serialize_struct_variant(
         self,
         _: &'static str,
-        _: u32,
+        index: u32,
         variant: &'static str,
         _: usize,
     ) -> Result<Parts<'w>, Error> {
-        Ok(self.open(Kind::Map, Some(variant), false))
+        Ok(self.open(Kind::Map, Some((index, variant)), false))
     }
 }
 
-/// Implements serde's traits for compound values by the methods of [`Parts`].
-macro_rules! parts {
-    ($($trait:ident { $($method:ident($($name:ident)?) => $own:ident),* })*) => {$(
+/// Implements serde's traits for compound values by the methods of a type `Parts`.
+macro_rules! serialize_parts {
+    ($ok:ty) => {
+        $crate::service::fingerprint::serialize_parts! {
+            $ok;
+            SerializeSeq { serialize_element() => element }
+            SerializeTuple { serialize_element() => position }
+            SerializeTupleStruct { serialize_field() => position }
+            SerializeTupleVariant { serialize_field() => position }
+            SerializeMap { serialize_key() => key, serialize_value() => value }
+            SerializeStruct { serialize_field(name) => field }
+            SerializeStructVariant { serialize_field(name) => field }
+        }
+    };
+    ($ok:ty; $($trait:ident { $($method:ident($($name:ident)?) => $own:ident),* })*) => {$(
         impl ser::$trait for Parts<'_> {
-            type Ok = u64;
+            type Ok = $ok;
             type Error = Error;
 
             $(fn $method<T: Serialize + ?Sized>(
@@ -326,116 +383,15 @@ macro_rules! parts {
                 self.$own($($name,)? value)
             })*
 
-            fn end(self) -> Result<u64, Error> {
-                Ok(mix(self.head, self.parts))
+            fn end(self) -> Result<$ok, Error> {
+                self.close()
             }
         }
     )*};
 }
+pub(super) use serialize_parts;
 
-parts! {
-    SerializeSeq { serialize_element() => element }
-    SerializeTuple { serialize_element() => position }
-    SerializeTupleStruct { serialize_field() => position }
-    SerializeTupleVariant { serialize_field() => position }
-    SerializeMap { serialize_key() => key, serialize_value() => value }
-    SerializeStruct { serialize_field(name) => field }
-    SerializeStructVariant { serialize_field(name) => field }
-}
+serialize_parts!(u64);
 
 #[cfg(test)]
-mod tests {
-    use std::collections::{BTreeMap, BinaryHeap, HashMap, HashSet};
-
-    use serde::Serialize;
-    use serde_json::json;
-
-    use super::*;
-
-    fn digest(value: &impl Serialize) -> u64 {
-        ordered(value).unwrap().digest
-    }
-
-    fn shape(value: &impl Serialize) -> u64 {
-        ordered(value).unwrap().shape
-    }
-
-    #[test]
-    fn the_order_of_maps_and_hash_sets_does_not_count() {
-        let set = || (0..100).collect::<HashSet<u32>>();
-        let map = || (0..100).map(|key| (key, set())).collect::<HashMap<u32, _>>();
-        assert!(map().keys().ne(map().keys()), "each has an order of its own");
-        assert_eq!(digest(&map()), digest(&map()));
-        assert_eq!(digest(&map()), digest(&map().into_iter().collect::<BTreeMap<_, _>>()));
-        let heap = |items: [u8; 3]| BinaryHeap::from(items);
-        assert_eq!(digest(&heap([3, 1, 2])), digest(&heap([3, 2, 1])));
-    }
-
-    #[test]
-    fn any_other_difference_counts() {
-        let digests = [
-            digest(&vec![1, 2]),
-            digest(&vec![2, 1]),
-            digest(&vec![set_of(1), set_of(2)]),
-            digest(&vec![set_of(2), set_of(1)]),
-            digest(&BTreeMap::from([(1, 2), (3, 4)])),
-            digest(&BTreeMap::from([(1, 4), (3, 2)])),
-            digest(&BTreeMap::from([(2, 1), (4, 3)])),
-            digest(&None::<Option<u8>>),
-            digest(&Some(None::<u8>)),
-            digest(&("a", "")),
-            digest(&("", "a")),
-            digest(&-1),
-            digest(&u64::MAX),
-            digest(&Ok::<u8, u8>(1)),
-            digest(&Err::<u8, u8>(1)),
-        ];
-        assert_eq!(BTreeSet::from(digests).len(), digests.len());
-        assert_eq!(unordered(&vec![1, 2]), unordered(&vec![2, 1]));
-    }
-
-    fn set_of(item: u8) -> HashSet<u8> {
-        HashSet::from([item])
-    }
-
-    #[test]
-    fn a_shape_has_the_names_and_not_the_data() {
-        #[derive(Serialize)]
-        #[serde(tag = "type")]
-        enum Tagged {
-            Push { job: String },
-            Cancel { job: String },
-            Note { job: String, extra: u8 },
-            Flat(Flat),
-        }
-        #[derive(Serialize)]
-        struct Flat {
-            #[serde(skip_serializing_if = "Option::is_none")]
-            extra: Option<u8>,
-            #[serde(flatten)]
-            rest: serde_json::Value,
-        }
-        let job = String::new;
-        let flat = |extra, rest| shape(&Tagged::Flat(Flat { extra, rest }));
-        assert_eq!(shape(&Tagged::Push { job: job() }), shape(&Tagged::Push { job: "a".into() }));
-        assert_eq!(flat(None, json!({"a": 1})), flat(None, json!({"b": 2, "c": 3})));
-        let shapes = [
-            shape(&Tagged::Push { job: job() }),
-            shape(&Tagged::Cancel { job: job() }),
-            shape(&Tagged::Note { job: job(), extra: 0 }),
-            flat(None, json!({"a": 1})),
-            flat(Some(1), json!({"a": 1})),
-        ];
-        assert_eq!(BTreeSet::from(shapes).len(), shapes.len());
-    }
-
-    /// Shapes are stored in logs, and digests are compared between versions.
-    #[test]
-    fn the_hashes_never_change() {
-        let value = (Ok::<_, ()>("text"), BTreeMap::from([(-1, Some(0.5))]), [true]);
-        assert_eq!(
-            ordered(&value),
-            Ok(Fingerprint { digest: 15178422736271730907, shape: 12657060576538379481 })
-        );
-    }
-}
+mod tests;

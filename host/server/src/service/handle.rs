@@ -12,6 +12,7 @@ use super::leadership::{Leadership, Views};
 use super::{Replica, Service};
 use crate::address::{any_address, encode, from_here, place, server};
 use crate::failure::Failure;
+use crate::guards::fault::caught;
 use crate::guards::name::Called;
 use crate::handle::pending::Pending;
 use crate::handle::view::View;
@@ -57,6 +58,38 @@ impl<S: Service> ServiceHandle<S> {
         look: impl FnOnce(&S) -> T + Send + 'static,
     ) -> Pending<T> {
         self.handle.begin_read(|replica| look(replica.state()))
+    }
+
+    /// Like [`read`](Self::read), but asks no other member. So it works without a majority, and may
+    /// miss any number of commands, even those that this handle has completed.
+    pub fn read_local<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&S) -> T + Send + 'static,
+    ) -> Pending<T> {
+        let looked = self.handle.begin_look(|node| caught(|| look(node.machine().state())));
+        looked.map(|looked| looked?.map_err(panicked))
+    }
+
+    /// Waits until a function returns `Some` for this member's state, and yields that. This has no
+    /// time limit; drop the [`Pending`] to give up.
+    ///
+    /// The function is called now and after each batch of commands, so it can miss a state that does
+    /// not last. It sees what [`read_local`](Self::read_local) would, and must be as quick.
+    pub fn wait_until<T: Send + 'static>(
+        &self,
+        mut pick: impl FnMut(&S) -> Option<T> + Send + 'static,
+    ) -> Pending<T> {
+        let (promise, pending) = self.handle.pending(Failure::Refused);
+        let mut open = Some(promise);
+        self.handle.follow(move |node| {
+            let Some(promise) = open.take().filter(|it| !it.is_abandoned()) else { return false };
+            match caught(|| pick(node.machine().state())).map_err(panicked).transpose() {
+                Some(outcome) => promise.keep(outcome),
+                None => open = Some(promise),
+            }
+            open.is_some()
+        });
+        pending
     }
 
     /// The member's state, limits and counters. [`Report::warnings`](crate::Report::warnings) derives
@@ -188,7 +221,8 @@ impl<S: Service> ServiceHandle<S> {
         }
     }
 
-    /// Ends the member and blocks until it has. A leader first hands over. It stays a member of its cluster.
+    /// Ends the member, and blocks until its port and its directory are free. A leader first hands
+    /// over. It stays a member of its cluster.
     ///
     /// # Errors
     /// Why it had ended before.
@@ -216,6 +250,10 @@ impl<S: Service> fmt::Debug for ServiceHandle<S> {
         let is_running = self.handle.is_running();
         f.debug_struct("ServiceHandle").field("is_running", &is_running).finish_non_exhaustive()
     }
+}
+
+fn panicked(why: String) -> Failure {
+    Failure::Refused(format!("the read has panicked: {why}"))
 }
 
 fn refused(why: impl fmt::Display) -> Failure {

@@ -1,28 +1,24 @@
 //! A service as a state machine.
-//!
-//! A command's shape stands for the fields and variants that it uses. The first command of a shape waits
-//! until the leader has made sure that all members know it (`member/gate.rs`). A refusal goes through the
-//! log, so that it is final and its reason reaches the client.
 
-use std::any::type_name;
 use std::cell::{RefCell, RefMut};
-use std::collections::BTreeMap;
-use std::fs::File;
-use std::hash::{BuildHasher, RandomState};
-use std::io::{self, Read};
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use coracle::{BadSnapshot, Era, Full, NodeId, Sink, Source, StateMachine, Ticks};
 use coracle_disk::Later;
 use log::{error, warn};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
+use super::admission::Admission;
+use super::encoding::{self, Document, Scope};
 use super::envelope::{Content, Envelope, Reply};
-use super::{Service, encoding, fingerprint};
+use super::ledger::{Build, Ledger, Subject};
+use super::{Service, fingerprint};
 use crate::guards::digest::Frozen;
 use crate::guards::fault::Fault;
-use crate::guards::hash::{hash_bytes, mix};
-use crate::guards::probe::Digest;
+use crate::guards::probe::{Digest, append};
 use crate::snapshot;
 
 /// The [`StateMachine`] that runs a [`Service`]. Only programs that drive a member themselves need it.
@@ -30,35 +26,13 @@ pub struct Replica<S> {
     state: S,
     ledger: Ledger,
     /// The rest is not replicated.
-    build: u64,
+    build: Build,
     admission: RefCell<Admission>,
     faults: Faults,
+    /// What has been logged about data of version 0.1.0.
+    warnings: BTreeSet<String>,
     /// Its only use is to stop the node.
     era: Era,
-}
-
-/// What the cluster has agreed on about its members and commands.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Ledger {
-    builds: BTreeMap<NodeId, u64>,
-    /// The shapes that were applied, each with its first command if that was short.
-    known: BTreeMap<u64, Option<Vec<u8>>>,
-    refused: BTreeMap<u64, String>,
-}
-
-/// What a leader's replica and its gate tell each other.
-#[derive(Default)]
-pub struct Admission {
-    /// The other members that apply commands.
-    pub others: Vec<NodeId>,
-    /// A command that waits for a check, and its shape.
-    pub wanted: Option<(u64, Vec<u8>)>,
-    pub checked: BTreeMap<u64, Checked>,
-}
-
-pub struct Checked {
-    is_refused: bool,
-    pub until: Ticks,
 }
 
 #[derive(Clone, Default)]
@@ -67,26 +41,44 @@ pub struct Faults {
     pub stop: Fault,
     /// Why its last snapshot was discarded.
     pub snapshot: Fault,
+    /// Whether clones of the state change with it, so that no other thread can encode one.
+    is_shared: Arc<AtomicBool>,
 }
 
-impl Admission {
-    pub fn note(&mut self, shape: u64, is_refused: bool, until: Ticks) {
-        self.checked.insert(shape, Checked { is_refused, until });
-        self.wanted.take_if(|(wanted, _)| *wanted == shape);
+impl Faults {
+    pub fn is_shared(&self) -> bool {
+        self.is_shared.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the state is found to be shared, which was not known before.
+    fn finds_shared<S: Service>(&self, state: &S) -> bool {
+        let is_found = !self.is_shared() && encoding::is_shared(state);
+        if is_found {
+            warn!("the service {:?} encodes its state on the member's thread: {SHARED}", S::NAME);
+            self.is_shared.store(true, Ordering::Relaxed);
+        }
+        is_found
     }
 }
 
 impl<S: Service> Replica<S> {
     /// Wraps the initial state.
     pub fn new(initial: S) -> Self {
-        Self::with_faults(initial, Faults::default())
+        let faults = Faults::default();
+        faults.finds_shared(&initial);
+        Self::with_faults(initial, faults)
     }
 
     pub(super) fn with_faults(state: S, faults: Faults) -> Self {
-        let build = mix(*EXECUTABLE, hash_bytes(type_name::<S>().as_bytes()));
-        let (ledger, admission, era) =
-            (Ledger::default(), RefCell::default(), Era::new(1, Ticks(1000)));
-        Self { state, ledger, build, admission, faults, era }
+        Self {
+            state,
+            ledger: Ledger::default(),
+            build: Build::of::<S>(),
+            admission: RefCell::default(),
+            faults,
+            warnings: BTreeSet::new(),
+            era: Era::new(1, Ticks(1000)),
+        }
     }
 
     /// The service's state.
@@ -94,64 +86,104 @@ impl<S: Service> Replica<S> {
         &self.state
     }
 
-    pub(super) const fn faults(&self) -> &Faults {
+    pub(crate) const fn faults(&self) -> &Faults {
         &self.faults
     }
 
-    /// Identifies the program. Members with the same build know the same commands.
-    pub(crate) const fn build(&self) -> u64 {
+    pub(crate) const fn build(&self) -> Build {
         self.build
     }
 
-    pub(crate) fn build_of(&self, member: NodeId) -> Option<u64> {
-        self.ledger.builds.get(&member).copied()
-    }
-
-    pub(crate) fn refusal_of(&self, shape: u64) -> Option<&str> {
-        self.ledger.refused.get(&shape).map(String::as_str)
+    pub(crate) const fn ledger(&self) -> &Ledger {
+        &self.ledger
     }
 
     pub(crate) fn admission(&self) -> RefMut<'_, Admission> {
         self.admission.borrow_mut()
     }
 
+    /// Fails unless this build understands all of a command.
+    pub(crate) fn understands(bytes: &[u8]) -> Result<(), String> {
+        Document::parse(bytes)?.understand::<S::Command>(S::RETIRED_FIELDS).map(drop)
+    }
+
     pub(super) fn freeze(&self) -> Frozen {
-        let (state, build) = (self.state.clone(), self.build);
-        Box::new(move || {
-            let shape = fingerprint::ordered(&state).ok()?.shape;
-            Some(Digest { value: state.digest(), build, shape })
-        })
+        let (state, build) = (self.state.clone(), self.build.0);
+        let take = move || {
+            let (shape, outline) = fingerprint::outline(&state).ok()?;
+            Some(Digest { value: state.digest(), build, shape, outline: Some(outline) })
+        };
+        if !self.faults.is_shared() {
+            return Box::new(take);
+        }
+        let digest = take();
+        Box::new(move || digest)
     }
 
     fn apply_command(&mut self, shape: u64, bytes: &[u8]) -> Result<Reply, String> {
-        if let Some(why) = self.refusal_of(shape) {
+        if let Some((_, why)) = self.ledger.refusal_of(shape, bytes) {
             return Ok(Reply::Refused(why.to_owned()));
         }
-        let command = encoding::decode_shaped(bytes, shape)
+        let command = self
+            .read("a command", bytes, || true)
             .map_err(|why| format!("this build does not know a committed command: {why}"))?;
-        if self.ledger.known.len() < KNOWN_SHAPES {
-            let example = || (bytes.len() <= EXAMPLE_BYTES).then(|| bytes.to_vec());
-            self.ledger.known.entry(shape).or_insert_with(example);
-        }
+        self.ledger.on_applied(shape, bytes);
         let response = self.state.apply(command);
-        Ok(encoding::encode(&response).map_or_else(Reply::Unencodable, Reply::Applied))
+        Ok(encoding::encode_response(&response).map_or_else(Reply::Unencodable, Reply::Applied))
     }
 
-    fn read_snapshot(source: &mut impl Source) -> Result<(Ledger, S), String> {
+    /// Decodes a command or a state, unless some of it would be lost.
+    ///
+    /// What version 0.1.0 wrote is read as that version would, which at most insists on all fields.
+    fn read<T: Serialize + DeserializeOwned>(
+        &mut self,
+        what: &str,
+        bytes: &[u8],
+        needs_all_fields: impl FnOnce() -> bool,
+    ) -> Result<T, String> {
+        let document = Document::parse(bytes)?;
+        let value = document.decode()?;
+        let loss = |scope| document.loss(&value, S::RETIRED_FIELDS, scope);
+        let Some(lost) = loss(Scope::All)? else { return Ok(value) };
+        if !document.is_earlier() {
+            return Err(lost.to_string());
+        }
+        if needs_all_fields()
+            && let Some(unknown) = loss(Scope::UnknownFields)?
+        {
+            return Err(unknown.to_string());
+        }
+        let warning = format!("drops data from {what} that coracle 0.1.0 wrote: {lost}");
+        if self.warnings.len() < WARNINGS && self.warnings.insert(warning.clone()) {
+            warn!("the service {:?} {warning}", S::NAME);
+        }
+        Ok(value)
+    }
+
+    fn read_snapshot(&mut self, source: &mut impl Source) -> Result<(Ledger, S), String> {
         let foreign = |BadSnapshot| "the snapshot is not that of a service".to_owned();
-        let mut format = [0; FORMAT.len()];
+        let mut format = [0; FIRST_FORMAT.len()];
         source.read(&mut format).map_err(foreign)?;
-        (format == *FORMAT).then_some(()).ok_or(BadSnapshot).map_err(foreign)?;
-        let (name, ledger): (String, Ledger) = snapshot::read(source).map_err(foreign)?;
+        if ![FIRST_FORMAT, SECOND_FORMAT].contains(&&format) {
+            return Err(foreign(BadSnapshot));
+        }
+        let (name, mut ledger): (String, Ledger) = snapshot::read(source).map_err(foreign)?;
         check_name::<S>(&name)?;
+        if format == *SECOND_FORMAT {
+            ledger.refused_commands = snapshot::read(source).map_err(foreign)?;
+        }
         let bytes = snapshot::read_bytes(source).map_err(foreign)?;
-        // A field that this build lacks may be dropped, unless newer commands may have filled it.
-        let mut examples = ledger.known.values().flatten();
-        let state = match examples.find_map(|it| encoding::decode_all::<S::Command>(it).err()) {
-            None => encoding::decode(&bytes),
-            Some(_) => encoding::decode_all(&bytes),
+        // Newer commands may have filled a field that this build lacks.
+        let is_unknown = |example: &[u8]| {
+            let loss = Document::parse(example).and_then(|it| {
+                it.loss::<S::Command>(&it.decode()?, S::RETIRED_FIELDS, Scope::UnknownFields)
+            });
+            loss != Ok(None)
         };
-        Ok((ledger, state.map_err(|why| format!("this build cannot read the snapshot: {why}"))?))
+        let state = self
+            .read("a snapshot", &bytes, || ledger.examples().any(is_unknown))
+            .map_err(|why| format!("this build cannot read the snapshot: {why}; {REMEDY}"))?;
+        Ok((ledger, state))
     }
 
     fn fail(&self, why: String) {
@@ -174,14 +206,16 @@ impl<S: Service> StateMachine for Replica<S> {
             }
             Content::Started { name, member, build } => check_name::<S>(name).map(|()| {
                 self.ledger.builds.insert(member, build);
-                self.admission.get_mut().checked.clear();
+                self.admission.get_mut().upgraded.remove(&member);
+                self.admission.get_mut().reset();
                 done()
             }),
-            Content::Verdict { shape, refusal } => {
-                match refusal.filter(|_| !self.ledger.known.contains_key(&shape)) {
-                    Some(why) => self.ledger.refused.insert(shape, why.to_owned()),
-                    None => self.ledger.refused.remove(&shape),
-                };
+            Content::ShapeVerdict { shape, refusal } => {
+                self.ledger.on_verdict(Subject::Shape(shape), refusal);
+                Ok(done())
+            }
+            Content::CommandVerdict { id, refusal } => {
+                self.ledger.on_verdict(Subject::Command(id), refusal);
                 Ok(done())
             }
         };
@@ -196,22 +230,23 @@ impl<S: Service> StateMachine for Replica<S> {
     fn query(&self, (): &()) {}
 
     fn snapshot<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
-        sink.write(FORMAT)?;
-        snapshot::write(&(S::NAME, &self.ledger), sink)?;
-        let (state, fault) = (Mutex::new(self.state.clone()), self.faults.snapshot.clone());
+        let (ledger, faults) = (self.ledger.clone(), self.faults.clone());
+        let earlier = self.admission().earlier(&ledger).next();
+        let (state, is_shared) = (Mutex::new(self.state.clone()), faults.is_shared());
         let later = Later::new(move |sink| {
             let state = state.lock().unwrap_or_else(PoisonError::into_inner);
-            let encoded = encoding::encode_verified(&*state).map(|encoded| encoded.bytes);
-            fault.set(encoded.as_ref().err().cloned());
-            let bytes = encoded.map_err(|_| Full)?;
-            sink.write(&(bytes.len() as u64).to_le_bytes())?;
-            sink.write(&bytes)
+            let parts = match !is_shared && (faults.finds_shared(&*state) || faults.is_shared()) {
+                true => Err(format!("{SHARED}; the next attempt allows for that")),
+                false => encode_snapshot(&*state, &ledger, earlier),
+            };
+            faults.snapshot.set(parts.as_ref().err().cloned());
+            parts.map_err(|_| Full)?.iter().try_for_each(|part| sink.write(part))
         });
-        if sink.defer(&later) { Ok(()) } else { later.write_to(sink) }
+        if !is_shared && sink.defer(&later) { Ok(()) } else { later.write_to(sink) }
     }
 
     fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot> {
-        (self.ledger, self.state) = Self::read_snapshot(source).map_err(|why| {
+        (self.ledger, self.state) = self.read_snapshot(source).map_err(|why| {
             self.fail(why);
             BadSnapshot
         })?;
@@ -228,43 +263,57 @@ impl<S: Service> StateMachine for Replica<S> {
 
     fn is_ready_for(&mut self, envelope: &Envelope<'_>) -> bool {
         let Content::Command { shape, bytes } = envelope.content else { return true };
-        let shape = u64::from_le_bytes(shape);
-        if self.ledger.known.contains_key(&shape) {
-            return true;
-        }
-        let (mut admission, is_refused) = (self.admission(), self.refusal_of(shape).is_some());
-        if let Some(checked) = admission.checked.get(&shape) {
-            // The verdict must have been applied, unless there is no room for it.
-            return checked.is_refused == is_refused
-                || checked.is_refused && self.ledger.refused.len() >= REFUSED_SHAPES;
-        }
-        let is_uniform = admission.others.iter().all(|id| self.build_of(*id) == Some(self.build));
-        if is_uniform && !is_refused && encoding::decode_shaped::<S::Command>(bytes, shape).is_ok()
-        {
-            return true;
-        }
-        admission.wanted.get_or_insert_with(|| (shape, bytes.to_vec()));
-        false
+        let (shape, admission) = (u64::from_le_bytes(shape), self.admission.get_mut());
+        let is_plain = admission.is_uniform(&self.ledger, self.build)
+            && self.ledger.refusal_of(shape, bytes).is_none()
+            && Self::understands(bytes).is_ok();
+        is_plain || admission.is_decided(&self.ledger, shape, bytes)
     }
 
     fn admits(&mut self, envelope: &Envelope<'_>) -> bool {
+        let has_room = |subject| self.ledger.in_the_way_of(subject).is_none();
         match envelope.content {
             Content::Command { shape, bytes } => {
-                let shape = u64::from_le_bytes(shape);
-                let is_doubted = !self.ledger.known.contains_key(&shape)
-                    && self.admission().checked.get(&shape).is_some_and(|it| it.is_refused);
-                self.refusal_of(shape).is_some()
-                    || !is_doubted
-                        && encoding::decode_shaped::<S::Command>(bytes, shape)
-                            .inspect_err(|why| warn!("a command is refused: {why}"))
-                            .is_ok()
+                self.ledger.refusal_of(u64::from_le_bytes(shape), bytes).is_some()
+                    || !self.admission().is_refused(bytes)
             }
             Content::Started { name, .. } => name == S::NAME,
-            Content::Verdict { shape, .. } => {
-                self.ledger.refused.len() < REFUSED_SHAPES || self.refusal_of(shape).is_some()
-            }
+            Content::ShapeVerdict { shape, .. } => has_room(Subject::Shape(shape)),
+            Content::CommandVerdict { id, .. } => has_room(Subject::Command(id)),
         }
     }
+}
+
+/// Encodes a snapshot's header and its state. `earlier` is a member that runs version 0.1.0.
+fn encode_snapshot<S: Service>(
+    state: &S,
+    ledger: &Ledger,
+    earlier: Option<NodeId>,
+) -> Result<[Vec<u8>; 2], String> {
+    let encoded = encoding::encode_state(state)?;
+    if let Some(id) = earlier.filter(|_| encoded.has_marks) {
+        return Err(needs_marks(id));
+    }
+    let is_first = !encoded.has_marks && ledger.refused_commands.is_empty();
+    let mut header = if is_first { FIRST_FORMAT } else { SECOND_FORMAT }.to_vec();
+    let mut add = |part: Vec<u8>| {
+        header.extend((part.len() as u64).to_le_bytes());
+        header.extend(part);
+    };
+    add(append(Vec::new(), &(S::NAME, ledger)));
+    if !is_first {
+        add(append(Vec::new(), &ledger.refused_commands));
+    }
+    header.extend((encoded.bytes.len() as u64).to_le_bytes());
+    Ok([header, encoded.bytes])
+}
+
+/// Why a value with marks cannot be used while this member runs version 0.1.0.
+pub fn needs_marks(id: NodeId) -> String {
+    format!(
+        "node {id} runs coracle 0.1.0, which cannot store `Some(None)`, `Some(())` or \
+         `Some(Value::Null)`"
+    )
 }
 
 fn check_name<S: Service>(name: &str) -> Result<(), String> {
@@ -272,28 +321,15 @@ fn check_name<S: Service>(name: &str) -> Result<(), String> {
     (name == S::NAME).then_some(()).ok_or_else(why)
 }
 
-/// A hash of the running executable. If that cannot be read, this process is a build of its own.
-static EXECUTABLE: LazyLock<u64> = LazyLock::new(|| {
-    hash_executable().unwrap_or_else(|error| {
-        warn!("the executable cannot be read, so new kinds of commands need this member: {error}");
-        RandomState::new().hash_one(0)
-    })
-});
+/// Starts a snapshot that version 0.1.0 can read; the last byte is the version.
+const FIRST_FORMAT: &[u8; 8] = b"service\x01";
+/// Starts one with marks, or with refused commands.
+const SECOND_FORMAT: &[u8; 8] = b"service\x02";
+const SHARED: &str = "it has a `Mutex`, an `RwLock` or an atomic, which its clones may share";
+const REMEDY: &str = "run the version that wrote it, or list a field that is dropped on purpose in \
+    `Service::RETIRED_FIELDS`";
+/// Further losses in data of version 0.1.0 are not logged.
+const WARNINGS: usize = 64;
 
-/// The start of the file has the build id, and tables that depend on all code.
-fn hash_executable() -> io::Result<u64> {
-    // The link still leads to our file after an upgrade has replaced it.
-    let file = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
-    let (length, mut start) = (file.metadata()?.len(), Vec::new());
-    file.take(EXECUTABLE_BYTES).read_to_end(&mut start)?;
-    Ok(mix(length, crc32fast::hash(&start).into()))
-}
-
-/// Starts a snapshot; the last byte is the version.
-const FORMAT: &[u8; 8] = b"service\x01";
-/// Further shapes are checked whenever they are used.
-const KNOWN_SHAPES: usize = 1024;
-/// Further shapes are refused without a reason.
-const REFUSED_SHAPES: usize = 256;
-const EXAMPLE_BYTES: usize = 1024;
-const EXECUTABLE_BYTES: u64 = 4 << 20;
+#[cfg(test)]
+mod tests;

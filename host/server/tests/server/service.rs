@@ -3,6 +3,8 @@
 mod callbacks;
 mod causes;
 mod divergence;
+mod earlier;
+mod handles;
 mod leadership;
 mod names;
 mod snapshots;
@@ -17,7 +19,7 @@ use coracle::{BadSnapshot, Full, Key, Sink, Source, StateMachine, Status};
 use coracle_server::address::loopback;
 use coracle_server::service::Builder;
 use coracle_server::{
-    Failure, Keyring, Remote, Report, Server, Service, ServiceHandle, Session, snapshot,
+    Failure, Keyring, Reason, Remote, Report, Server, Service, ServiceHandle, Session, snapshot,
 };
 use coracle_udp::members;
 use coracle_udp::waiting::until;
@@ -137,6 +139,22 @@ fn refusal<T>(outcome: Result<T, Failure>) -> String {
     }
 }
 
+fn lead<S: Service>(node: &ServiceHandle<S>, id: u32) {
+    let leads = || node.view().wait().unwrap().leader.is_some_and(|it| it.0 == id);
+    until("it leads", || leads() || node.transfer(Some(id)).wait().is_ok() && leads());
+}
+
+/// Sends commands until a snapshot has replaced this member's present log.
+fn compact<S: Service>(node: &ServiceHandle<S>, idle: impl Fn() -> S::Command) {
+    node.command(idle()).wait().unwrap();
+    node.read(|_| ()).wait().unwrap();
+    let last = node.status().wait().unwrap().last.index;
+    until("a snapshot covers it", || {
+        (0..10).for_each(|_| _ = node.command(idle()).wait().unwrap());
+        node.status().wait().unwrap().base.index > last
+    });
+}
+
 fn warnings(status: Status) -> Vec<&'static str> {
     Report::new(status, Vec::new()).warnings().iter().map(|warning| warning.kind).collect()
 }
@@ -161,7 +179,6 @@ fn long_and_short_commands_take_effect_in_call_order() {
     // Each election would restart the uploads.
     let steady = |id| site.member::<Jobs>(id).with(|it| it.election(PATIENCE..=2 * PATIENCE));
     let nodes = [1, 2, 3].map(|id| steady(id).start().unwrap());
-    // Each kind of value is a new shape.
     let job = |number: u32| match number % 50 {
         7 => json!({ "number": number, "text": "x".repeat(1 << 20) }),
         8..20 => json!([number, null]),
@@ -192,19 +209,35 @@ fn a_service_works_with_keys() {
 
 #[test]
 fn a_command_that_would_arrive_changed_is_refused_with_the_cause() {
+    #[derive(Serialize, Deserialize)]
+    struct Unread {
+        #[serde(skip_deserializing)]
+        count: u8,
+    }
     #[derive(Clone, Default, Serialize, Deserialize)]
-    struct Nested;
-    impl Service for Nested {
-        const NAME: &str = "nested";
-        type Command = Option<Option<u8>>;
+    struct Idle;
+    impl Service for Idle {
+        const NAME: &str = "idle";
+        type Command = Unread;
         type Response = ();
-        fn apply(&mut self, _: Self::Command) {}
+        fn apply(&mut self, _: Unread) {}
     }
     let site = Site::new::<1>();
-    let [node] = site.start::<Nested, 1>();
-    let why = refusal(node.command(Some(None)).wait());
-    assert!(why.contains("reads back as another value") && why.contains("`Some(None)`"), "{why}");
-    assert_eq!(node.command(Some(Some(1))).wait(), Ok(()));
+    let [node] = site.start::<Idle, 1>();
+    let failure = node.command(Unread { count: 1 }).wait().unwrap_err();
+    assert_eq!(failure.reason(), Reason::Unencodable);
+    let why = refusal::<()>(Err(failure));
+    assert!(why.contains("reads back as another value: look for `skip_deserializing`"), "{why}");
+    assert_eq!(node.command(Unread { count: 0 }).wait(), Ok(()));
+}
+
+#[test]
+fn a_null_reaches_the_caller_as_it_is() {
+    let site = Site::new::<1>();
+    let [node] = site.start::<Jobs, 1>();
+    node.command(push(Value::Null)).wait().unwrap();
+    assert_eq!(node.command(Command::Take).wait(), Ok(Some(Value::Null)));
+    assert_eq!(node.command(Command::Take).wait(), Ok(None));
 }
 
 #[test]

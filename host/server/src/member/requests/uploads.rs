@@ -1,5 +1,5 @@
 //! Requests that the leader holds before it proposes them: long ones that are arriving or waiting for
-//! their turn, and commands that have overtaken their predecessor.
+//! their turn, commands that have overtaken their predecessor, and those that a service's gate delays.
 //!
 //! None of this is replicated. After a change of leader the clients send their requests again.
 
@@ -31,6 +31,7 @@ struct Upload {
     state: State,
     heard_at: Ticks,
     owes_report: bool,
+    gate_id: Option<u64>,
 }
 
 /// The latest request of a client.
@@ -49,6 +50,18 @@ enum State {
 
 /// Receives each report, with its bitmap.
 pub type Reports<'a> = &'a mut dyn FnMut(Sender, TransferReply, &[u8]);
+
+/// Tells whether the gate delays a command.
+pub type Delays<'a, M> = &'a mut dyn FnMut(&HostNode<M>, Held<'_>) -> bool;
+
+/// A command that the gate may delay.
+pub struct Held<'a> {
+    pub bytes: &'a [u8],
+    /// Whether its predecessor has been proposed.
+    pub is_next: bool,
+    /// Caches what the gate knows it by.
+    pub id: &'a mut Option<u64>,
+}
 
 impl Uploads {
     /// `serial` must differ between processes, so that no client confuses their grants.
@@ -84,7 +97,15 @@ impl Uploads {
         // No offer has the id zero, and no report is sent for it.
         let offer = Offer { id: 0, bytes: 0, command: Some((session, sequence)), after };
         let (state, reply_bytes) = (State::Whole(command.to_vec()), request.length);
-        self.insert(Upload { sender, offer, reply_bytes, state, heard_at: now, owes_report: false })
+        self.insert(Upload {
+            sender,
+            offer,
+            reply_bytes,
+            state,
+            heard_at: now,
+            owes_report: false,
+            gate_id: None,
+        })
     }
 
     /// Queues an upload, or notes that its client still waits. Returns false if too many are held.
@@ -105,6 +126,7 @@ impl Uploads {
                     state,
                     heard_at: now,
                     owes_report: true,
+                    gate_id: None,
                 })
             }
         }
@@ -161,12 +183,13 @@ impl Uploads {
         node: &mut HostNode<M>,
         own: &mut Commands,
         now: Ticks,
+        delays: Delays<'_, M>,
         report: Reports<'_>,
     ) -> bool {
         self.all.retain(|upload| now.since(upload.heard_at) < SILENCE);
         let mut has_delivered = false;
         loop {
-            while self.deliver(node, report) {
+            while self.deliver(node, delays, report) {
                 has_delivered = true;
             }
             if !self.grant(node, own, report) {
@@ -185,13 +208,20 @@ impl Uploads {
     }
 
     /// One pass over the complete requests. Returns whether any was handed over.
-    fn deliver<M: StateMachine>(&mut self, node: &mut HostNode<M>, report: Reports<'_>) -> bool {
+    fn deliver<M: StateMachine>(
+        &mut self,
+        node: &mut HostNode<M>,
+        delays: Delays<'_, M>,
+        report: Reports<'_>,
+    ) -> bool {
         let (before, mut is_waiting) = (self.all.len(), false);
-        self.all.retain(|upload| {
-            let Upload { sender, offer, state: State::Whole(bytes), .. } = upload else {
+        self.all.retain_mut(|upload| {
+            let Upload { sender, offer, state: State::Whole(bytes), gate_id, .. } = upload else {
                 return true;
             };
-            if !is_next(offer, node) {
+            let is_next = is_next(offer, node);
+            let held = Held { bytes, is_next, id: gate_id };
+            if offer.command.is_some() && delays(node, held) || !is_next {
                 return true;
             }
             if offer.command.is_some() && bytes.len() > node.short_command_limit() {

@@ -52,10 +52,16 @@ fn new(priority: u8) -> New {
 
 #[track_caller]
 fn survives<T: Debug + PartialEq + Serialize + DeserializeOwned>(value: T) {
-    let Encoded { bytes, shape, decoded } = encode_verified(&value).unwrap();
+    let Encoded { bytes, has_marks, decoded, .. } = encode_state(&value).unwrap();
     assert_eq!(decoded, value);
-    assert_eq!(decode_all::<T>(&bytes).as_ref(), Ok(&value));
-    assert_eq!(decode_shaped::<T>(&bytes, shape), Ok(value));
+    assert_eq!(read_as::<T>(&value).as_ref(), Ok(&value));
+    assert_eq!(decode_response::<T>(&encode_response(&value).unwrap()).as_ref(), Ok(&value));
+    let earlier = encode_without_marks(&value).unwrap();
+    assert_eq!(bytes.starts_with(&earlier), !has_marks, "version 0.1.0 writes the same");
+    assert!(encode_response(&value).unwrap().starts_with(&earlier));
+    if !has_marks {
+        assert_eq!(Document::parse(&earlier).unwrap().understand(&[]), Ok(value));
+    }
 }
 
 #[test]
@@ -70,7 +76,7 @@ fn the_types_that_postcard_refuses_read_back() {
     survives((u128::MAX, i128::MIN, f64::INFINITY, 0.1_f32, 'é', (), Duration::MAX));
     survives((0..50).map(|key| ((key, -key), HashSet::from([1, 2, 3]))).collect::<HashMap<_, _>>());
     survives((0..50).map(|key| (key.to_string(), new(key))).collect::<HashMap<_, _>>());
-    assert!(encode_verified(&f64::NAN).unwrap().decoded.is_nan());
+    assert!(encode_command(&f64::NAN).unwrap().decoded.is_nan());
 }
 
 #[test]
@@ -81,20 +87,29 @@ fn what_would_not_read_back_is_refused_with_the_reason() {
         jobs: Vec<u8>,
     }
     fn why<T: Serialize + DeserializeOwned>(value: T) -> String {
-        encode_verified(&value).err().unwrap()
+        encode_command(&value).err().unwrap()
     }
     assert_eq!(
         why(Skips { jobs: Vec::new() }),
         "it cannot be read back: missing field `jobs`, which needs a `#[serde(default)]`"
     );
-    assert!(why(Some(None::<u8>)).starts_with("it reads back as another value"));
+    assert!(why(Untagged::Other(Some(7_u8))).starts_with("it reads back as another value"));
     assert!(why(Tagged::Push(7)).starts_with("it cannot be encoded: cannot serialize tagged"));
-    let deep = (0..DEPTH).fold(json!(0), |inner, _| json!([inner]));
-    assert_eq!(why(deep), "it cannot be read back: depth limit exceeded");
+    let deep = |depth| (0..depth).fold(json!(0), |inner, _| json!([inner]));
+    assert_eq!(why(deep(reader::DEPTH)), "it cannot be read back: depth limit exceeded");
+    assert!(encode_command(&deep(reader::DEPTH - 1)).is_ok());
 }
 
-fn read_as<T: Serialize + DeserializeOwned>(value: &impl Serialize) -> Result<T, String> {
-    decode_shaped(&encode(value)?, fingerprint::unordered(value)?.shape)
+fn read_as<T: Serialize + DeserializeOwned>(
+    value: &(impl Serialize + DeserializeOwned),
+) -> Result<T, String> {
+    Document::parse(&encode_command(value)?.bytes)?.understand(&[])
+}
+
+fn restore_as<T: Serialize + DeserializeOwned>(
+    value: &(impl Serialize + DeserializeOwned),
+) -> Result<T, String> {
+    Document::parse(&encode_state(value)?.bytes)?.understand(&[])
 }
 
 #[test]
@@ -105,7 +120,7 @@ fn an_unknown_field_is_found_wherever_it_is() {
         read_as::<Untagged<Old>>(&Untagged::Other(new(1))).err(),
         read_as::<Flat<Old>>(&Flat { tags: Vec::new(), rest: new(1) }).err(),
         read_as::<BTreeMap<u8, Vec<Old>>>(&BTreeMap::from([(1, vec![new(1)])])).err(),
-        read_as::<(New, Old)>(&(new(1), new(1))).err(),
+        read_as::<(New, Old)>(&(new(22), new(1))).err(),
     ];
     for (place, error) in errors.into_iter().enumerate() {
         assert_eq!(error.as_deref(), Some("unknown field `priority`"), "{place}");
@@ -121,7 +136,7 @@ fn a_later_version_reads_earlier_commands() {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         priority: Option<u64>,
     }
-    #[derive(Serialize)]
+    #[derive(Serialize, Deserialize)]
     struct Explicit {
         job: String,
         priority: Option<u8>,
@@ -130,4 +145,135 @@ fn a_later_version_reads_earlier_commands() {
     assert_eq!(read_as(&old()), Ok(new(0)));
     assert_eq!(read_as(&old()), later());
     assert_eq!(read_as(&Explicit { job: "mail".to_owned(), priority: None }), later());
+}
+
+#[test]
+fn nested_options_read_back_wherever_they_are() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Wrapper(Option<serde_json::Value>);
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Plain {
+        Tuple(u128, Option<()>),
+        Struct { result: Wrapper, address: IpAddr },
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Holder {
+        result: Option<serde_json::Value>,
+    }
+    let null = || Holder { result: Some(json!(null)) };
+    survives([None, Some(None), Some(Some(None)), Some(Some(Some(1)))]);
+    survives(Plain::Tuple(u128::MAX, Some(())));
+    survives(Plain::Struct { result: Wrapper(null().result), address: [10, 0, 0, 1].into() });
+    survives(Some(Ok::<_, ()>(BTreeMap::from([(Some(()), null()), (None, null())]))));
+    survives(Tagged::Push(null()));
+    survives(Untagged::Other(null()));
+    survives(Flat { tags: Vec::new(), rest: null() });
+}
+
+#[test]
+fn only_a_field_with_its_default_may_be_missing_from_a_reader_of_snapshots() {
+    #[derive(Serialize, Deserialize)]
+    struct Retrying {
+        job: String,
+        #[serde(default = "three")]
+        retries: u8,
+    }
+    const fn three() -> u8 {
+        3
+    }
+    let many = |last| (0..100).map(|it| (it, new(if it == 99 { last } else { 0 }))).collect();
+    let restore =
+        |jobs: BTreeMap<u8, New>| restore_as::<BTreeMap<u8, Old>>(&jobs).map(|it| it.len());
+    assert_eq!(restore(many(0)), Ok(100));
+    assert_eq!(restore(many(1)).unwrap_err(), "unknown field `priority`");
+    let retrying = |retries| Flat { tags: Vec::new(), rest: Retrying { job: old().job, retries } };
+    assert_eq!(restore_as(&retrying(3)), Ok(old()));
+    assert_eq!(restore_as::<Old>(&retrying(0)).unwrap_err(), "unknown field `retries`");
+    let bytes = encode_state(&new(1)).unwrap().bytes;
+    assert_eq!(Document::parse(&bytes).unwrap().understand(&["priority"]), Ok(old()));
+}
+
+#[test]
+fn an_alias_is_understood_only_by_the_version_that_has_it() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Before<T> {
+        #[serde(default = "Vec::new")]
+        stock: Vec<T>,
+    }
+    #[derive(Debug, Serialize, Deserialize)]
+    struct After<T> {
+        #[serde(default = "Vec::new", alias = "stock")]
+        on_hand: Vec<T>,
+        #[serde(default)]
+        sold: Vec<u8>,
+    }
+    assert!(restore_as::<After<New>>(&Before { stock: vec![old()] }).is_ok());
+    let inside = restore_as::<After<Old>>(&Before { stock: vec![new(1)] });
+    assert_eq!(inside.unwrap_err(), "unknown field `priority`");
+    let back = restore_as::<Before<Old>>(&After { on_hand: vec![old()], sold: Vec::new() });
+    assert_eq!(back.unwrap_err(), "unknown field `on_hand`");
+}
+
+#[test]
+fn a_catch_all_understands_nothing() {
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(tag = "op")]
+    enum Before {
+        #[serde(alias = "Add")]
+        Push,
+        #[serde(other)]
+        Unknown,
+    }
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "op")]
+    enum After {
+        Add,
+        Clear,
+    }
+    #[derive(Serialize, Deserialize)]
+    enum Unit {
+        Clear,
+    }
+    assert!(read_as::<Before>(&After::Add).is_ok());
+    assert!(read_as::<Before>(&After::Clear).unwrap_err().starts_with("unknown variant `Clear`"));
+    let text = read_as::<Untagged<String>>(&Unit::Clear);
+    assert!(text.unwrap_err().starts_with("unknown name `Clear`"));
+    let flat = read_as::<Flat<BTreeMap<String, String>>>(&old());
+    assert!(flat.unwrap_err().starts_with("unknown name `job`"));
+}
+
+#[test]
+fn a_type_may_change_as_long_as_every_value_stays() {
+    #[derive(Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+    struct Item<T> {
+        size: T,
+    }
+    #[derive(Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+    struct Larger {
+        size: u32,
+        #[serde(default)]
+        weight: u32,
+    }
+    assert_eq!(
+        read_as(&(7_u16, 7_u64, 7_u8, 0.1_f32)),
+        Ok((7_u32, 7_u128, Some(7.0), f64::from(0.1_f32)))
+    );
+    assert!(read_as::<serde_bytes::ByteBuf>(&vec![1_u8, 200]).is_ok());
+    let set: HashSet<_> = (0..100).map(|size| Item { size }).collect();
+    assert_eq!(read_as::<HashSet<Larger>>(&set).unwrap().len(), 100);
+    let changed = "a value in `size` would change";
+    assert_eq!(read_as::<Item<f32>>(&Item { size: 0.1 }).unwrap_err(), changed);
+    assert_eq!(read_as::<Item<HashSet<u8>>>(&Item { size: [1, 1] }).unwrap_err(), changed);
+    assert!(read_as::<u16>(&70_000).is_err());
+}
+
+#[test]
+fn damaged_bytes_are_an_error() {
+    let bytes = encode_command(&(Some(()), new(1), "x".repeat(40))).unwrap().bytes;
+    let read = |bytes: &[u8]| Document::parse(bytes)?.understand::<(Option<()>, New, String)>(&[]);
+    let whole = Item::first(&bytes).unwrap().bytes.len();
+    assert!((0..bytes.len()).all(|length| read(&bytes[..length]).is_ok() == (length == whole)));
+    assert!(read(b"\xdf\xff\xff\xff\xff").is_err());
+    let marks = [vec![item::SOME; 1000], vec![item::NIL]].concat();
+    assert_eq!(decode::<serde_json::Value>(&marks).unwrap_err(), "depth limit exceeded");
 }

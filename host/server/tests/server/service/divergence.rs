@@ -87,4 +87,24 @@ fn a_leader_names_the_plain_machine_that_differs() {
     }
 }
 
+#[test]
+fn two_builds_with_the_same_fields_are_compared_whatever_their_data() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Limit<const LEAST: u8>(Option<u8>);
+    impl<const LEAST: u8> Service for Limit<LEAST> {
+        const NAME: &str = "limit";
+        type Command = u8;
+        type Response = ();
+        fn apply(&mut self, limit: u8) {
+            self.0 = (limit >= LEAST).then_some(limit);
+        }
+    }
+    let site = Site::new::<2>();
+    let one = site.member::<Limit<0>>(1).compare_every(OFTEN).start().unwrap();
+    let _two = site.member::<Limit<1>>(2).compare_every(OFTEN).start().unwrap();
+    one.command(0).wait().unwrap();
+    let is_raised = |place| warnings(site.session().status(place).unwrap()).contains(&"diverged");
+    until("both raise the alarm", || is_raised(0) && is_raised(1));
+}
+
 const OFTEN: Duration = Duration::from_millis(50);

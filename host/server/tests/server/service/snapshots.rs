@@ -1,6 +1,6 @@
 //! Snapshots that cannot be read back, and the thread that writes them.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use coracle_server::service::recover;
 
@@ -58,7 +58,7 @@ fn a_service_keeps_its_log_if_a_snapshot_cannot_be_read_back() {
     until("the alarm", || warnings(node.status().wait().unwrap()) == ["bad_snapshot"]);
     assert_eq!(warnings(site.session().status(0).unwrap()), ["bad_snapshot"]);
     node.stop().unwrap();
-    let why = refusal(recover_stopped::<Skipping>(&site));
+    let why = refusal(recover(site.path().join("1"), Skipping::default()));
     assert!(why.contains("missing field `failed`"), "{why}");
     assert_eq!(start().read(|it| it.sum).wait(), Ok(HALF_A_LOG));
 }
@@ -115,24 +115,62 @@ fn a_service_is_encoded_in_the_background_and_recovers_from_its_snapshot() {
     let site = Site::new::<1>();
     let start = || site.member::<Watched>(1).log(LOG_BYTES, LOG_ENTRIES).start().unwrap();
     let node = start();
+    // The builder has looked at the initial state.
+    THREADS.lock().unwrap().clear();
     (0..HALF_A_LOG).for_each(|_| node.command(()).wait().unwrap());
     until("a snapshot", || node.status().wait().unwrap().base.index.0 > 0);
     node.stop().unwrap();
     let mut threads = THREADS.lock().unwrap().clone();
     threads.dedup();
     assert_eq!(threads, ["snapshot"]);
-    recover_stopped::<Watched>(&site).unwrap();
+    recover(site.path().join("1"), Watched::default()).unwrap();
     assert_eq!(start().read(|it| it.0).wait(), Ok(HALF_A_LOG));
 }
 
-/// A member releases its directory a moment after it has ended.
-fn recover_stopped<S: Service + Default>(site: &Site) -> Result<(), Failure> {
-    let mut outcome = Ok(());
-    until("the directory is free", || {
-        outcome = recover(site.path().join("1"), S::default()).map(drop);
-        !outcome.as_ref().is_err_and(|failure| failure.to_string().contains("in use"))
-    });
-    outcome
+/// A number that clones share, and that is slow to encode.
+#[derive(Clone, Default, Deserialize)]
+#[serde(from = "u64")]
+struct Shared(Arc<Mutex<u64>>);
+
+impl From<u64> for Shared {
+    fn from(number: u64) -> Self {
+        Self(Arc::new(Mutex::new(number)))
+    }
+}
+
+impl Serialize for Shared {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        thread::sleep(Duration::from_millis(5));
+        serializer.serialize_newtype_struct("Shared", &*self.0)
+    }
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Counter(Option<Shared>);
+
+impl Service for Counter {
+    const NAME: &str = "counter";
+    type Command = u64;
+    type Response = ();
+
+    fn apply(&mut self, more: u64) {
+        *self.0.get_or_insert_default().0.lock().unwrap() += more;
+    }
+}
+
+#[test]
+fn a_state_behind_a_shared_lock_has_each_command_applied_once() {
+    // The lock is there from the start, or appears with the first command.
+    for initial in [|| Counter(Some(Shared::default())), Counter::default] {
+        let site = Site::new::<1>();
+        let member = || Server::service(initial()).with(|server| site.place(server, 1));
+        let start = || member().log(LOG_BYTES, LOG_ENTRIES).start().unwrap();
+        let node = start();
+        (0..4 * HALF_A_LOG).for_each(|_| node.command(1).wait().unwrap());
+        node.stop().unwrap();
+        let count = start().read(|it| *it.0.as_ref().unwrap().0.lock().unwrap()).wait();
+        assert_eq!(count, Ok(4 * HALF_A_LOG));
+    }
 }
 
 pub const LOG_BYTES: usize = 64 << 10;

@@ -1,6 +1,7 @@
 //! Members of two versions of one service.
 
 use coracle_server::Pending;
+use serde::de::DeserializeOwned;
 
 use super::snapshots::{HALF_A_LOG, LOG_BYTES, LOG_ENTRIES};
 use super::*;
@@ -88,13 +89,14 @@ fn a_new_variant_or_field_is_refused_until_all_members_know_it() {
     }
     assert_eq!(old.read(|jobs| jobs.queue.clone()).wait().unwrap(), [1, 2, 4]);
 
+    // A member that is down holds up nothing, and stops if it returns with the old version.
     old.stop().unwrap();
-    let why = refusal(nodes[0].command(cancel("another shape")).wait());
-    assert!(why.starts_with("node 3 runs another build and does not answer"), "{why}");
     nodes[1].command(new_push(5, false)).wait().unwrap();
+    until("it is accepted", || nodes[0].command(cancel(1)).wait().is_ok());
+    let why = site.member::<Jobs>(3).start().unwrap().wait().unwrap_err().to_string();
+    assert!(why.contains("does not know a committed command: unknown variant `Cancel`"), "{why}");
 
     let upgraded = site.member::<NewJobs>(3).start().unwrap();
-    until("it is accepted", || upgraded.command(cancel(1)).wait().is_ok());
     assert_eq!(upgraded.read(|jobs| jobs.queue.clone()).wait().unwrap(), [2, 4, 5]);
 }
 
@@ -125,12 +127,7 @@ fn versions_read_each_others_snapshots_until_a_new_command_is_used() {
     let old = || site.member::<Jobs>(1).log(LOG_BYTES, LOG_ENTRIES).start();
     let new = || site.member::<NewJobs>(1).log(LOG_BYTES, LOG_ENTRIES).start().unwrap();
     let compact = |node: ServiceHandle<NewJobs>| {
-        node.command(new_push(0, false)).wait().unwrap();
-        let last = node.status().wait().unwrap().last.index;
-        until("a snapshot covers it", || {
-            node.command(new_push(0, false)).wait().unwrap();
-            node.status().wait().unwrap().base.index > last
-        });
+        compact(&node, || new_push(0, false));
         node.stop().unwrap();
     };
     let node = old().unwrap();
@@ -154,4 +151,45 @@ fn versions_read_each_others_snapshots_until_a_new_command_is_used() {
         "{why}"
     );
     assert_eq!(new().read(|jobs| jobs.cancelled).wait(), Ok(1));
+}
+
+/// A sum whose commands have the type `T`.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Total<T>(u64, #[serde(skip)] std::marker::PhantomData<T>);
+
+impl<T: Clone + Into<u64> + Serialize + DeserializeOwned + Send + 'static> Service for Total<T> {
+    const NAME: &str = "total";
+    type Command = T;
+    type Response = u64;
+
+    fn apply(&mut self, more: T) -> u64 {
+        self.0 += more.into();
+        self.0
+    }
+}
+
+#[test]
+fn each_value_is_checked_and_any_number_of_them_can_be_refused() {
+    let site = Site::new::<2>();
+    let new = site.member::<Total<u32>>(1).log(LOG_BYTES, LOG_ENTRIES).start().unwrap();
+    let old =
+        site.member::<Total<u16>>(2).log(LOG_BYTES, LOG_ENTRIES).never_lead().start().unwrap();
+    old.read(|_| ()).wait().unwrap();
+    assert_eq!(old.command(5).wait(), Ok(5));
+    // More refusals than the ledger keeps, among commands that pass.
+    let values = || (70_000..70_300).flat_map(|large| [large, 1]);
+    for batch in values().collect::<Vec<_>>().chunks(20) {
+        let sent: Vec<_> = batch.iter().map(|value| (*value, new.command(*value))).collect();
+        for (value, outcome) in sent {
+            match value {
+                1 => _ = outcome.wait().unwrap(),
+                _ => assert!(refusal(outcome.wait()).contains("expected u16"), "{value}"),
+            }
+        }
+    }
+    assert_eq!(old.read(|total| total.0).wait(), Ok(305));
+    old.stop().unwrap();
+    let upgraded = site.member::<Total<u32>>(2).log(LOG_BYTES, LOG_ENTRIES).start().unwrap();
+    until("it is accepted", || upgraded.command(70_299).wait().is_ok());
+    assert_eq!(upgraded.read(|total| total.0).wait(), Ok(70_604));
 }

@@ -1,0 +1,101 @@
+//! The structure of encoded bytes, without a copy of them.
+
+use rmpv::ValueRef;
+
+/// One value with all of its parts.
+#[derive(Clone, Copy)]
+pub struct Item<'a> {
+    /// Its offset in the whole.
+    pub at: usize,
+    pub bytes: &'a [u8],
+    /// Whether it contains a [`SOME`].
+    pub has_marks: bool,
+}
+
+/// The start of a value.
+pub enum Head<'a> {
+    Some,
+    Array(usize),
+    Map(usize),
+    Scalar(ValueRef<'a>),
+}
+
+impl<'a> Item<'a> {
+    /// The value at the start of the bytes.
+    pub fn first(bytes: &'a [u8]) -> Result<Self, String> {
+        Self::read(bytes, 0).ok_or_else(|| "it is not MessagePack".to_owned())
+    }
+
+    fn read(bytes: &'a [u8], at: usize) -> Option<Self> {
+        let (mut rest, mut open, mut has_marks) = (bytes, 1_usize, false);
+        while open > 0 {
+            let head = Head::read(&mut rest)?;
+            has_marks |= matches!(head, Head::Some);
+            open = (open - 1).checked_add(match head {
+                Head::Some => 1,
+                Head::Array(length) => length,
+                Head::Map(length) => length.checked_mul(2)?,
+                Head::Scalar(_) => 0,
+            })?;
+        }
+        Some(Self { at, bytes: &bytes[..bytes.len() - rest.len()], has_marks })
+    }
+
+    pub fn head(self) -> Head<'a> {
+        Head::read(&mut &*self.bytes).expect("an item was read before")
+    }
+
+    /// The elements of an array, the keys and values of a map in turn, or the content of a `Some`.
+    pub fn parts(self) -> impl Iterator<Item = Self> {
+        let mut rest = self.bytes;
+        Head::read(&mut rest);
+        std::iter::from_fn(move || {
+            let part = Self::read(rest, self.at + self.bytes.len() - rest.len())?;
+            rest = &rest[part.bytes.len()..];
+            Some(part)
+        })
+    }
+
+    pub fn entries(self) -> impl Iterator<Item = (Self, Self)> {
+        let mut parts = self.parts();
+        std::iter::from_fn(move || parts.next().zip(parts.next()))
+    }
+
+    pub fn text(self) -> Option<&'a str> {
+        let Head::Scalar(ValueRef::String(text)) = self.head() else { return None };
+        text.into_str()
+    }
+
+    /// A copy of this value, in which one of its parts is replaced.
+    pub fn replacing(self, part: Self, by: &[u8]) -> Vec<u8> {
+        let start = part.at - self.at;
+        [&self.bytes[..start], by, &self.bytes[start + part.bytes.len()..]].concat()
+    }
+}
+
+impl<'a> Head<'a> {
+    fn read(bytes: &mut &'a [u8]) -> Option<Self> {
+        let (&marker, mut rest) = bytes.split_first()?;
+        let mut length = |size| {
+            Some(rest.split_off(..size)?.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)))
+        };
+        let head = match marker {
+            SOME => Self::Some,
+            0x80..=0x8f => Self::Map(usize::from(marker & 0xf)),
+            0x90..=0x9f => Self::Array(usize::from(marker & 0xf)),
+            0xdc => Self::Array(length(2)?),
+            0xdd => Self::Array(length(4)?),
+            0xde => Self::Map(length(2)?),
+            0xdf => Self::Map(length(4)?),
+            _ => return rmpv::decode::read_value_ref(bytes).ok().map(Self::Scalar),
+        };
+        *bytes = rest;
+        Some(head)
+    }
+}
+
+pub const NIL: u8 = 0xc0;
+/// Marks a `Some` around `nil`, or around another such `Some`.
+pub const SOME: u8 = 0xc1;
+/// A text that names no field and no variant.
+pub const NO_NAME: &[u8] = b"\xa2\0\0";

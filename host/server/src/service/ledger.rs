@@ -1,0 +1,136 @@
+//! What a service's cluster has agreed on about its members and commands.
+
+use std::any::type_name;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::hash::{BuildHasher, RandomState};
+use std::io::{self, Read};
+use std::sync::LazyLock;
+
+use coracle::NodeId;
+use log::warn;
+use serde::{Deserialize, Serialize};
+
+use crate::guards::hash::{hash_bytes, mix};
+
+/// Members of version 0.1.0 keep it too, and must arrive at the same.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Ledger {
+    pub builds: BTreeMap<NodeId, Build>,
+    /// The shapes that were applied, each with its first command if that was short.
+    known: BTreeMap<u64, Option<Vec<u8>>>,
+    refused_shapes: Refusals,
+    /// Version 0.1.0 lacks these, so a snapshot stores them apart.
+    #[serde(skip)]
+    pub refused_commands: Refusals,
+}
+
+pub type Refusals = BTreeMap<u64, String>;
+
+/// Identifies a program. Members with the same build understand the same commands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Build(pub u64);
+
+/// The commands that a verdict is about.
+#[derive(Clone, Copy)]
+pub enum Subject {
+    /// All with this shape. Version 0.1.0 knows only these verdicts, and only for unused shapes.
+    Shape(u64),
+    /// Those whose bytes have this hash.
+    Command(u64),
+}
+
+/// From here on these commands are refused, or no longer.
+pub struct Verdict {
+    pub subject: Subject,
+    pub refusal: Option<String>,
+}
+
+impl Ledger {
+    /// Why a command is skipped when it is applied, if it is.
+    pub fn refusal_of(&self, shape: u64, bytes: &[u8]) -> Option<(Subject, &str)> {
+        if let Some(why) = self.refused_shapes.get(&shape) {
+            return Some((Subject::Shape(shape), why));
+        }
+        let id = (!self.refused_commands.is_empty()).then(|| hash_bytes(bytes))?;
+        self.refused_commands.get(&id).map(|why| (Subject::Command(id), why.as_str()))
+    }
+
+    pub fn is_known(&self, shape: u64) -> bool {
+        self.known.contains_key(&shape)
+    }
+
+    pub fn examples(&self) -> impl Iterator<Item = &[u8]> {
+        self.known.values().flatten().map(Vec::as_slice)
+    }
+
+    pub fn on_applied(&mut self, shape: u64, bytes: &[u8]) {
+        if self.known.len() < KNOWN_SHAPES {
+            let example = || (bytes.len() <= EXAMPLE_BYTES).then(|| bytes.to_vec());
+            self.known.entry(shape).or_insert_with(example);
+        }
+    }
+
+    pub fn on_verdict(&mut self, subject: Subject, refusal: Option<&str>) {
+        let (refusals, key, refusal) = match subject {
+            Subject::Shape(shape) if self.is_known(shape) => {
+                (&mut self.refused_shapes, shape, None)
+            }
+            Subject::Shape(shape) => (&mut self.refused_shapes, shape, refusal),
+            Subject::Command(id) => (&mut self.refused_commands, id, refusal),
+        };
+        match refusal {
+            Some(why) => refusals.insert(key, why.to_owned()),
+            None => refusals.remove(&key),
+        };
+    }
+
+    /// A refusal that must be lifted before there is room for this one.
+    pub fn in_the_way_of(&self, subject: Subject) -> Option<Subject> {
+        let first = |refusals: &Refusals, key| {
+            let is_full = refusals.len() >= REFUSALS && !refusals.contains_key(&key);
+            refusals.keys().next().copied().filter(|_| is_full)
+        };
+        match subject {
+            Subject::Shape(shape) => first(&self.refused_shapes, shape).map(Subject::Shape),
+            Subject::Command(id) => first(&self.refused_commands, id).map(Subject::Command),
+        }
+    }
+}
+
+impl Build {
+    pub fn of<S>() -> Self {
+        let hash = mix(*EXECUTABLE, hash_bytes(type_name::<S>().as_bytes()));
+        Self(VERSION_MARK << HASH_BITS | hash >> (64 - HASH_BITS))
+    }
+
+    /// Whether it has version 0.1.0, whose builds are hashes of 64 bits.
+    pub const fn is_earlier(self) -> bool {
+        self.0 >> HASH_BITS != VERSION_MARK
+    }
+}
+
+/// A hash of the running executable. If that cannot be read, this process is a build of its own.
+static EXECUTABLE: LazyLock<u64> = LazyLock::new(|| {
+    hash_executable().unwrap_or_else(|error| {
+        warn!("the executable cannot be read, so this member is asked about each command: {error}");
+        RandomState::new().hash_one(0)
+    })
+});
+
+/// The start of the file has the build id, and tables that depend on all code.
+fn hash_executable() -> io::Result<u64> {
+    // The link still leads to our file after an upgrade has replaced it.
+    let file = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
+    let (length, mut start) = (file.metadata()?.len(), Vec::new());
+    file.take(EXECUTABLE_BYTES).read_to_end(&mut start)?;
+    Ok(mix(length, crc32fast::hash(&start).into()))
+}
+
+const KNOWN_SHAPES: usize = 1024;
+const EXAMPLE_BYTES: usize = 1024;
+/// The refusals of each kind that are kept.
+const REFUSALS: usize = 256;
+const VERSION_MARK: u64 = 0xc07a_c1e2;
+const HASH_BITS: u32 = 32;
+const EXECUTABLE_BYTES: u64 = 4 << 20;

@@ -1,0 +1,174 @@
+//! Clusters and directories with members of version 0.1.0, which `tests/run upgrade` builds.
+
+mod stock;
+
+use std::io::{BufRead, BufReader, Write};
+use std::process::{self, Child, Stdio};
+
+use super::snapshots::{LOG_BYTES, LOG_ENTRIES};
+use super::*;
+use stock::{Order, Stock};
+
+/// The next version of `Stock`.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct NewStock {
+    total: u64,
+    nested: Option<Option<u8>>,
+    #[serde(default)]
+    cleared: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+enum NewOrder {
+    Add(u32),
+    Clear,
+    Set(Option<Option<u8>>),
+}
+
+impl Service for NewStock {
+    const NAME: &str = "stock";
+    type Command = NewOrder;
+    type Response = (u64, Option<Option<u8>>);
+
+    fn apply(&mut self, order: NewOrder) -> Self::Response {
+        match order {
+            NewOrder::Add(more) => self.total += u64::from(more),
+            NewOrder::Clear => self.cleared += std::mem::take(&mut self.total),
+            NewOrder::Set(nested) => self.nested = nested,
+        }
+        (self.total, self.nested)
+    }
+}
+
+/// A process of version 0.1.0, which stops when this is dropped.
+struct Earlier(Child);
+
+impl Earlier {
+    fn start(site: &Site, id: u32) -> Self {
+        let program = std::env::var("CORACLE_SERVICE_2879136d").expect("run by tests/run upgrade");
+        let mut command = process::Command::new(program);
+        command.args([id.to_string(), site.list()]).arg(site.path().join(id.to_string()));
+        Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap())
+    }
+
+    fn ask(&mut self, line: &str) -> String {
+        writeln!(self.0.stdin.as_ref().unwrap(), "{line}").unwrap();
+        BufReader::new(self.0.stdout.as_mut().unwrap()).lines().next().unwrap().unwrap()
+    }
+}
+
+impl Drop for Earlier {
+    fn drop(&mut self) {
+        self.0.wait().unwrap();
+    }
+}
+
+fn current<S: Service + Default>(site: &Site, id: u32) -> ServiceHandle<S> {
+    let member = site.member::<S>(id).log(LOG_BYTES, LOG_ENTRIES);
+    member.compare_every(Duration::from_millis(50)).start().unwrap()
+}
+
+#[test]
+#[ignore = "needs version 0.1.0"]
+fn a_service_is_upgraded_and_rolled_back_one_member_at_a_time() {
+    let site = Site::new::<3>();
+    let [mut one, mut two, three] = [1, 2, 3].map(|id| Earlier::start(&site, id));
+    assert_eq!(one.ask("500"), "Ok((500, None))");
+    drop(three);
+    (0..2 * LOG_ENTRIES).for_each(|_| _ = one.ask("0"));
+    // It needs an earlier member's snapshot.
+    let three = current::<NewStock>(&site, 3);
+    assert_eq!(three.read(|it| it.total).wait(), Ok(500));
+    for (leader, total) in [(1, 502), (3, 504)] {
+        lead(&three, leader);
+        assert_eq!(three.command(NewOrder::Add(1)).wait(), Ok((total - 1, None)));
+        assert_eq!(two.ask("1"), format!("Ok(({total}, None))"));
+        for order in [NewOrder::Clear, NewOrder::Add(70_000), NewOrder::Set(Some(None))] {
+            let failure = three.command(order).wait().unwrap_err();
+            assert_eq!(failure.reason(), Reason::NotUnderstood, "{failure}");
+        }
+    }
+    drop(two);
+    compact(&three, || NewOrder::Add(0));
+    // It needs the snapshot of a current leader, which has a new field.
+    lead(&three, 3);
+    let mut two = Earlier::start(&site, 2);
+    assert_eq!(two.ask("read"), "Ok(504)");
+
+    drop(one);
+    let one = current::<NewStock>(&site, 1);
+    assert_eq!(one.command(NewOrder::Add(1)).wait(), Ok((505, None)));
+    drop(two);
+    let two = current::<NewStock>(&site, 2);
+    compact(&two, || NewOrder::Add(0));
+
+    let mut back = Vec::new();
+    for (id, node) in (1..).zip([one, two, three]) {
+        node.stop().unwrap();
+        back.push(Earlier::start(&site, id));
+        assert_eq!(back.last_mut().unwrap().ask("1"), format!("Ok(({}, None))", 505 + id));
+    }
+}
+
+#[test]
+#[ignore = "needs version 0.1.0"]
+fn a_state_that_has_filled_the_logs_is_saved_once_all_members_are_upgraded() {
+    let site = Site::new::<3>();
+    let [mut one, two] = [1, 2].map(|id| Earlier::start(&site, id));
+    let three = current::<Stock>(&site, 3);
+    assert_eq!(one.ask("nest"), "Ok((0, None))", "an earlier client reads what it always did");
+    // The leader encodes the response.
+    lead(&three, 3);
+    assert_eq!(three.command(Order::Add(1)).wait(), Ok((1, Some(None))));
+    assert_eq!(one.ask("1"), "Ok((2, None))");
+    three.stop().unwrap();
+    let member = site.member::<Stock>(3).log(LOG_BYTES, LOG_ENTRIES);
+    let three = member.patience(Duration::from_secs(3)).start().unwrap();
+    until("the log is full", || {
+        let failed = (0..LOG_ENTRIES).any(|_| three.command(Order::Add(0)).wait().is_err());
+        failed && warnings(three.status().wait().unwrap()).contains(&"bad_snapshot")
+    });
+    assert_eq!(three.status().wait().unwrap().base.index.0, 0, "the others could not read it");
+    drop((one, two));
+    let nodes = [1, 2].map(|id| current::<Stock>(&site, id));
+    compact(&nodes[0], || Order::Add(0));
+    assert_eq!(nodes[1].command(Order::Add(1)).wait(), Ok((3, Some(None))));
+}
+
+#[test]
+#[ignore = "needs version 0.1.0"]
+fn members_of_both_versions_compare_their_states() {
+    let site = Site::new::<2>();
+    let (_one, two) = (Earlier::start(&site, 1), current::<Stock>(&site, 2));
+    let is_raised = |place| warnings(site.session().status(place).unwrap()).contains(&"diverged");
+    two.command(Order::Add(1)).wait().unwrap();
+    lead(&two, 2);
+    assert!(!is_raised(0) && !is_raised(1));
+    two.command(Order::Skew).wait().unwrap();
+    until("both raise the alarm", || is_raised(0) && is_raised(1));
+    lead(&two, 1);
+    two.stop().unwrap();
+    let _two = site.member::<Stock>(2).log(LOG_BYTES, LOG_ENTRIES).never_lead().start().unwrap();
+    until("the follower raises it again", || is_raised(1));
+}
+
+#[test]
+#[ignore = "needs version 0.1.0"]
+fn a_field_of_an_earlier_snapshot_is_dropped_as_before() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Smaller {
+        total: u64,
+    }
+    impl Service for Smaller {
+        const NAME: &str = "stock";
+        type Command = Order;
+        type Response = ();
+        fn apply(&mut self, _: Order) {}
+    }
+    let site = Site::new::<1>();
+    let mut one = Earlier::start(&site, 1);
+    one.ask("500");
+    (0..2 * LOG_ENTRIES).for_each(|_| _ = one.ask("0"));
+    drop(one);
+    assert_eq!(current::<Smaller>(&site, 1).read(|it| it.total).wait(), Ok(500));
+}

@@ -1,0 +1,34 @@
+//! The service that members of version 0.1.0 run.
+
+use coracle_server::Service;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Stock {
+    pub total: u64,
+    pub nested: Option<Option<u8>>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub enum Order {
+    Add(u16),
+    /// Stores `Some(None)`.
+    Nest,
+    /// Adds a number that depends on the version of coracle.
+    Skew,
+}
+
+impl Service for Stock {
+    const NAME: &str = "stock";
+    type Command = Order;
+    type Response = (u64, Option<Option<u8>>);
+
+    fn apply(&mut self, order: Order) -> Self::Response {
+        match order {
+            Order::Add(more) => self.total += u64::from(more),
+            Order::Nest => self.nested = Some(None),
+            Order::Skew => self.total += u64::from(env!("CARGO_PKG_VERSION") == "0.1.0"),
+        }
+        (self.total, self.nested)
+    }
+}

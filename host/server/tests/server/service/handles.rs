@@ -1,0 +1,95 @@
+//! Local reads, waiting for a state, joining, stopping, and the reasons of failures.
+
+use coracle_server::service::recover;
+
+use super::*;
+
+#[test]
+fn a_wait_ends_when_the_state_satisfies_it_or_the_member_ends() {
+    let site = Site::new::<2>();
+    let [one, two] = site.start::<Jobs, 2>();
+    let second = two.wait_until(|jobs| jobs.queue.get(1).cloned());
+    let never = two.wait_until(|jobs| jobs.queue.get(2).cloned());
+    let panics = two.wait_until(|jobs| jobs.queue.first().map(|_| panic!("oops")));
+    (1..=2).for_each(|job| _ = one.command(push(job)).wait().unwrap());
+    assert_eq!(second.wait(), Ok(json!(2)));
+    assert_eq!(refusal::<()>(panics.wait()), "the read has panicked: oops");
+    assert_eq!(two.wait_until(|jobs| Some(jobs.queue.len())).wait(), Ok(2));
+    two.stop().unwrap();
+    assert_eq!(never.wait().unwrap_err().reason(), Reason::Ended);
+}
+
+#[test]
+fn a_local_read_needs_no_majority() {
+    let site = Site::new::<2>();
+    let one = site.member::<Jobs>(1).patience(Duration::from_millis(100)).start().unwrap();
+    assert_eq!(one.read(|_| ()).wait().unwrap_err().reason(), Reason::Timeout);
+    assert_eq!(one.command(push(1)).wait().unwrap_err().reason(), Reason::Timeout);
+    assert_eq!(
+        refusal::<()>(one.read_local(|_| panic!("oops")).wait()),
+        "the read has panicked: oops"
+    );
+    assert_eq!(one.read_local(|jobs| jobs.queue.len()).wait(), Ok(0));
+}
+
+#[test]
+fn failures_have_their_reason() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Echo;
+    impl Service for Echo {
+        const NAME: &str = "echo";
+        type Command = (usize, String);
+        type Response = String;
+        fn apply(&mut self, (length, _): Self::Command) -> String {
+            "x".repeat(length)
+        }
+    }
+    let site = Site::new::<1>();
+    let remote = |limit| {
+        let mut session = site.session();
+        session.limit(limit);
+        Remote::<Jobs>::with_session(session).unwrap().command(push(1)).wait().unwrap_err().reason()
+    };
+    assert_eq!(remote(Duration::from_millis(100)), Reason::Timeout);
+    let [node] = site.start::<Echo, 1>();
+    let reason = |command| node.command(command).wait().unwrap_err().reason();
+    assert_eq!(reason((0, "x".repeat(2 << 20))), Reason::TooLong);
+    assert_eq!(reason((2 << 20, String::new())), Reason::BadResponse);
+    assert_eq!(remote(PATIENCE), Reason::OtherService);
+    node.clone().stop().unwrap();
+    assert_eq!(reason((0, String::new())), Reason::Ended);
+}
+
+#[test]
+fn a_stopped_member_has_released_its_port_and_its_directory() {
+    let site = Site::new::<1>();
+    for round in 1..=5 {
+        let [node] = site.start::<Jobs, 1>();
+        node.command(push(1)).wait().unwrap();
+        assert_eq!(node.read(|jobs| jobs.queue.len()).wait(), Ok(round));
+        node.stop().unwrap();
+        std::net::UdpSocket::bind(loopback(site.ports[0])).unwrap();
+        recover(site.path().join("1"), Jobs::default()).unwrap();
+    }
+}
+
+#[test]
+fn a_member_joins_with_the_list_that_founders_take() {
+    let site = Site::new::<3>();
+    let entries: Vec<_> =
+        (1..).zip(&site.ports).map(|(id, port)| format!("{id}={}", loopback(*port))).collect();
+    let member = |id: u32| {
+        let member = Server::service(Jobs::default()).id(id).patience(PATIENCE);
+        member.data_dir(site.path().join(id.to_string()))
+    };
+    let one = member(1).members(&entries[0]).start().unwrap();
+    one.command(push(1)).wait().unwrap();
+    let two = member(2).listen(loopback(site.ports[1]).to_string()).join(&entries[0], true);
+    let two = two.start().unwrap();
+    assert_eq!(two.read(|jobs| jobs.queue.len()).wait(), Ok(1));
+    let three = member(3).join(entries.join(","), false).start().unwrap();
+    assert_eq!(three.read(|jobs| jobs.queue.len()).wait(), Ok(1));
+    let error = |list| member(4).join(list, true).start().unwrap_err().to_string();
+    assert!(error("1=a:1,b:2").ends_with("entry 2 must have the form ID=HOST:PORT"));
+    assert!(error("4=a:1").ends_with("have no node to join"));
+}

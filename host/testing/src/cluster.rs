@@ -1,0 +1,69 @@
+//! The members of a simulation.
+
+use std::ops::RangeInclusive;
+
+use coracle_product::{Exit, Launcher, Sim, Spec};
+use coracle_server::Report;
+
+use crate::ledger::{self, Ledger};
+
+#[derive(Clone)]
+pub struct Cluster {
+    pub sim: Sim,
+    pub members: u32,
+    pub seed: u64,
+}
+
+impl Cluster {
+    pub fn form(&self, launcher: Launcher, log: (usize, usize)) {
+        self.sim.cluster(self.members, &Spec { launcher: Some(launcher), log, ..Spec::default() });
+    }
+
+    pub const fn ids(&self) -> RangeInclusive<u32> {
+        1..=self.members
+    }
+
+    /// Starts a stopped member with this program.
+    pub fn start(&self, id: u32, launcher: &Launcher) {
+        self.sim.configure(id, |spec| spec.launcher = Some(launcher.clone()));
+        self.sim.start(id);
+    }
+
+    /// Waits until the running members have applied all commands, and checks that each took effect once.
+    pub fn settle(&self) {
+        self.sim.until("all members have applied all commands", || {
+            if let Some(why) = self.trouble() {
+                ledger::fail(why);
+            }
+            self.is_settled()
+        });
+        let (acknowledged, applied) = Ledger::with(|it| (it.acknowledged, it.summary.commands));
+        if acknowledged != applied {
+            self.fail(format!("{acknowledged} commands were acknowledged, and {applied} applied"));
+        }
+    }
+
+    pub fn is_settled(&self) -> bool {
+        let statuses: Vec<_> = self.ids().filter_map(|id| self.sim.status(id)).collect();
+        let last = statuses.iter().map(|status| status.last.index).max();
+        statuses.iter().all(|status| status.leader.is_some() && Some(status.applied) == last)
+    }
+
+    /// Ends the simulation. A member's own trouble is the more likely cause.
+    pub fn fail(&self, why: String) -> ! {
+        ledger::fail(self.trouble().unwrap_or(why))
+    }
+
+    /// Finds a member that has stopped, or raised an alarm about the service.
+    fn trouble(&self) -> Option<String> {
+        self.ids().find_map(|id| {
+            if let Some(Exit::Failed(why)) = self.sim.exit(id) {
+                return Some(format!("node {id} has stopped: {why}"));
+            }
+            let warnings = Report::new(self.sim.status(id)?, Vec::new()).warnings();
+            let alarm =
+                warnings.iter().find(|it| ["diverged", "bad_snapshot"].contains(&it.kind))?;
+            Some(format!("node {id} raises an alarm: {alarm}"))
+        })
+    }
+}

@@ -1,0 +1,188 @@
+//! Plays an upgrade from one version of a service to the next.
+
+use std::fmt::Debug;
+use std::rc::Rc;
+
+use coracle::{Index, NodeId};
+use coracle_product::Launcher;
+use coracle_server::service::{convert, digest};
+use coracle_server::{Reason, Service};
+
+use crate::checked::Checked;
+use crate::cluster::Cluster;
+use crate::ledger::Ledger;
+use crate::version::Version;
+use crate::workload::Workload;
+use crate::{Settings, Summary};
+
+/// A test of two versions of a service, from [`Simulation::upgrade_to`](crate::Simulation::upgrade_to).
+///
+/// Each seed plays these steps:
+///
+/// 1. The old version runs amid faults.
+/// 2. The members are upgraded one at a time. Each version catches up from the other's snapshots, and
+///    clients of both versions send commands. A new command may be refused, and an old one may not.
+/// 3. All members go back to the old version, from snapshots of the new one.
+/// 4. They are upgraded again, and the new version runs amid faults.
+/// 5. One member starts the old version once more. It must stop, or have all the data.
+///
+/// Beside the checks of a [`Simulation`](crate::Simulation), the two versions must have the same state
+/// after every command, as the new one reads it, and the same response, as the old one reads it.
+#[must_use = "a simulation does nothing until it is run"]
+pub struct Upgrade<Old: Service, New: Service> {
+    pub(crate) old: Version<Old>,
+    pub(crate) new: Version<New>,
+    pub(crate) settings: Settings,
+    pub(crate) rolls_back: bool,
+}
+
+impl<Old: Service<Command: Debug>, New: Service<Command: Debug>> Upgrade<Old, New> {
+    /// Never gives the old version a snapshot of the new one, and so leaves out step 3.
+    ///
+    /// Use it for an upgrade that cannot be undone, such as one that renames a field with `alias`.
+    pub fn without_rollback(self) -> Self {
+        Self { rolls_back: false, ..self }
+    }
+
+    /// Plays all seeds.
+    ///
+    /// # Panics
+    /// At the first failure.
+    #[track_caller]
+    pub fn run(self) -> Summary {
+        match self.try_run() {
+            Ok(summary) => summary,
+            Err(report) => panic!("{report}"),
+        }
+    }
+
+    /// Like [`run`](Self::run), but returns a failure.
+    ///
+    /// # Errors
+    /// What went wrong, in which step, after which commands, and how to replay it.
+    pub fn try_run(self) -> Result<Summary, String> {
+        if self.settings.members < 3 {
+            return Err(
+                "an upgrade needs at least 3 members, since each is down in turn".to_owned()
+            );
+        }
+        let Self { old, new, settings, rolls_back } = self;
+        let (log, commands) = (settings.log, settings.commands);
+        settings.play(Old::NAME, move |cluster| {
+            let launchers = [
+                Checked::<Old, 0>::enrol(
+                    &old,
+                    |state| convert::<New>(state).map(|it| it.digest()),
+                    |response| Ok(digest(response)),
+                ),
+                Checked::<New, 1>::enrol(
+                    &new,
+                    |state| Ok(state.digest()),
+                    |response| convert::<Old::Response>(response).map(|it| digest(&it)),
+                ),
+            ];
+            cluster.form(launchers[0].clone(), log);
+            let (old, new) = (Workload::new(cluster, 0), Workload::new(cluster, 1));
+            Play::<Old, New> { cluster, launchers, old, new, rolls_back }.run(commands);
+        })
+    }
+}
+
+struct Play<'a, Old, New> {
+    cluster: &'a Cluster,
+    launchers: [Launcher; 2],
+    old: Rc<Workload<Old>>,
+    new: Rc<Workload<New>>,
+    rolls_back: bool,
+}
+
+impl<Old: Service<Command: Debug>, New: Service<Command: Debug>> Play<'_, Old, New> {
+    fn run(&self, commands: u64) {
+        let [old, new] = &self.launchers;
+        begin("before the upgrade");
+        self.old.send_in_storm(commands / 2);
+        begin("during the rolling upgrade");
+        self.cluster.ids().for_each(|id| self.upgrade(id));
+        if self.rolls_back {
+            begin("during the rollback");
+            self.compact();
+            self.restart_each(old);
+            begin("during the second upgrade");
+            self.restart_each(new);
+        }
+        begin("after the upgrade");
+        self.new.send_in_storm(commands - commands / 2);
+        begin("when the old version starts after new commands");
+        self.return_too_late();
+    }
+
+    fn upgrade(&self, id: u32) {
+        let ([old, new], last) = (&self.launchers, self.cluster.members);
+        self.restart_behind(id, new);
+        if id == last {
+            return;
+        }
+        self.lead(id);
+        self.new.tolerated.set(Some(Reason::NotUnderstood));
+        self.new.send(MIXED_COMMANDS);
+        self.new.tolerated.set(None);
+        if self.rolls_back {
+            self.restart_behind(last, old);
+        }
+    }
+
+    /// Keeps a member down until it needs the leader's snapshot.
+    fn restart_behind(&self, id: u32, launcher: &Launcher) {
+        self.cluster.sim.stop(id);
+        self.old.send(FEW_COMMANDS);
+        self.compact();
+        self.cluster.start(id, launcher);
+        self.old.send(FEW_COMMANDS);
+    }
+
+    fn restart_each(&self, launcher: &Launcher) {
+        for id in self.cluster.ids() {
+            self.cluster.sim.stop(id);
+            self.cluster.start(id, launcher);
+            self.old.send(FEW_COMMANDS);
+        }
+    }
+
+    /// Sends old commands until a snapshot has replaced the present log of each running member.
+    fn compact(&self) {
+        let statuses = || self.cluster.ids().filter_map(|id| self.cluster.sim.status(id));
+        let last = statuses().map(|status| status.last.index).max().unwrap_or(Index::ZERO);
+        while statuses().any(|status| status.base.index < last) {
+            self.old.send(FEW_COMMANDS);
+        }
+    }
+
+    fn lead(&self, id: u32) {
+        let (sim, mut session) = (&self.cluster.sim, self.old.session());
+        let leads = || sim.leader() == Some(id) || session.transfer(Some(NodeId(id))).is_ok();
+        sim.until("an upgraded member leads", leads);
+        self.cluster.settle();
+    }
+
+    fn return_too_late(&self) {
+        let (sim, last) = (&self.cluster.sim, self.cluster.members);
+        // New commands may have left data that an old client cannot read.
+        self.old.tolerated.set(Some(Reason::BadResponse));
+        self.compact();
+        // A member's state is checked at the first command after its snapshot.
+        self.old.send(1);
+        sim.stop(last);
+        self.cluster.start(last, &self.launchers[0]);
+        let has_decided =
+            || sim.exit(last).is_some() || sim.runs(last) && self.cluster.is_settled();
+        sim.until("the old version has stopped or caught up", has_decided);
+    }
+}
+
+fn begin(step: &'static str) {
+    Ledger::with(|ledger| ledger.phase = Some(step));
+}
+
+const FEW_COMMANDS: u64 = 12;
+/// The commands of the new version that are tried after each member's upgrade.
+const MIXED_COMMANDS: u64 = 30;

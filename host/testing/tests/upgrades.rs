@@ -1,0 +1,210 @@
+//! The simulator passes a correct upgrade, and finds the usual mistakes.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+use coracle_server::Service;
+use coracle_testing::{Random, Simulation, Upgrade};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+/// Defines a version of one service, whose response is a number.
+macro_rules! version {
+    ($name:ident { $($fields:tt)* } $(retires $retired:literal)?,
+     |$state:ident, $command:ident: $type:ty| $apply:expr) => {
+        #[derive(Clone, Default, Serialize, Deserialize)]
+        struct $name { $($fields)* }
+
+        impl Service for $name {
+            const NAME: &str = "stock";
+            const RETIRED_FIELDS: &[&str] = &[$($retired)?];
+            type Command = $type;
+            type Response = u64;
+
+            fn apply(&mut self, $command: $type) -> u64 {
+                let $state = self;
+                $apply
+            }
+        }
+    };
+}
+
+fn upgrade<Old: Service<Command: Debug> + Default, New: Service<Command: Debug> + Default>(
+    mut old: impl FnMut(&mut Random) -> Old::Command + 'static,
+    mut new: impl FnMut(&mut Random) -> New::Command + 'static,
+) -> Upgrade<Old, New> {
+    let old = Simulation::new(Old::default, move |random, _| old(random)).seeds(0..1).commands(40);
+    old.log(64 << 10, 64).upgrade_to(Simulation::new(New::default, move |random, _| new(random)))
+}
+
+#[track_caller]
+fn assert_finds(outcome: Result<coracle_testing::Summary, String>, texts: &[&str]) {
+    let report = outcome.unwrap_err();
+    assert!(texts.iter().all(|text| report.contains(text)), "{report}");
+}
+
+fn add(total: &mut u64, more: impl Into<u64>) -> u64 {
+    *total += more.into();
+    *total
+}
+
+version!(
+    Plain {
+        #[serde(default)]
+        total: u64
+    },
+    |it, more: u16| add(&mut it.total, more)
+);
+
+#[test]
+fn a_long_new_command_and_its_field_are_kept_from_the_old_version() {
+    #[derive(Debug, Serialize, Deserialize)]
+    enum Command {
+        Note(String),
+        #[serde(untagged)]
+        Add(u16),
+    }
+    version!(
+        Noting {
+            total: u64,
+            #[serde(default)]
+            note: String
+        },
+        |it, command: Command| {
+            match command {
+                Command::Add(more) => return add(&mut it.total, more),
+                Command::Note(note) => it.note = note,
+            }
+            0
+        }
+    );
+    let new = |random: &mut Random| match random.percent(30) {
+        true => Command::Note("x".repeat(2000)),
+        false => Command::Add(2),
+    };
+    let summary = upgrade::<Plain, Noting>(|_| 1, new).run();
+    assert!(summary.refused > 5 && summary.applied_after_restore > 500, "{summary:?}");
+}
+
+#[test]
+fn a_rename_with_an_alias_cannot_be_undone() {
+    version!(
+        Aliased {
+            #[serde(default, alias = "total")]
+            sum: u64
+        },
+        |it, more: u16| add(&mut it.sum, more)
+    );
+    version!(
+        Renamed {
+            #[serde(rename = "total")]
+            sum: u64
+        },
+        |it, more: u16| add(&mut it.sum, more)
+    );
+    let aliased = || upgrade::<Plain, Aliased>(|_| 1, |_| 2);
+    assert_finds(aliased().try_run(), &["rolling upgrade", "has stopped", "unknown field `sum`"]);
+    aliased().without_rollback().run();
+    upgrade::<Plain, Renamed>(|_| 1, |_| 2).run();
+}
+
+#[test]
+fn a_dropped_field_must_be_retired() {
+    version!(
+        Counting {
+            total: u64,
+            #[serde(default)]
+            calls: u64
+        },
+        |it, more: u16| {
+            it.calls += 1;
+            add(&mut it.total, more)
+        }
+    );
+    version!(Retiring { total: u64 } retires "calls", |it, more: u16| add(&mut it.total, more));
+    assert_finds(
+        upgrade::<Counting, Plain>(|_| 1, |_| 2).try_run(),
+        &["`calls`", "RETIRED_FIELDS"],
+    );
+    upgrade::<Counting, Retiring>(|_| 1, |_| 2).without_rollback().run();
+}
+
+#[test]
+fn a_value_that_needs_a_wider_type_is_refused() {
+    version!(Wide { total: u64 }, |it, more: u32| add(&mut it.total, more));
+    let new = |random: &mut Random| if random.percent(50) { 70_000 } else { 2 };
+    assert!(upgrade::<Plain, Wide>(|_| 1, new).run().refused > 5);
+}
+
+#[test]
+fn a_field_that_a_flattened_map_would_swallow_is_refused() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Labels {
+        #[serde(flatten)]
+        labels: BTreeMap<String, u64>,
+    }
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Weighted {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        weight: Option<u64>,
+        #[serde(flatten)]
+        labels: BTreeMap<String, u64>,
+    }
+    version!(Old { total: u64 }, |it, command: Labels| add(&mut it.total, command.labels["size"]));
+    version!(New { total: u64 }, |it, command: Weighted| {
+        add(&mut it.total, command.labels["size"] * command.weight.unwrap_or(1))
+    });
+    let labels = || BTreeMap::from([("size".to_owned(), 3)]);
+    let new = move |_: &mut Random| Weighted { weight: Some(2), labels: labels() };
+    assert_eq!(upgrade::<Old, New>(move |_| Labels { labels: labels() }, new).run().refused, 60);
+}
+
+#[test]
+fn a_variant_that_serde_other_would_hide_is_refused() {
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(tag = "op")]
+    enum Before {
+        Add,
+        #[serde(other)]
+        Unknown,
+    }
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(tag = "op")]
+    enum After {
+        Add,
+        AddTwo,
+    }
+    version!(Old { total: u64 }, |it, command: Before| {
+        add(&mut it.total, matches!(command, Before::Add))
+    });
+    version!(New { total: u64 }, |it, command: After| add(&mut it.total, command as u64 + 1));
+    assert_eq!(upgrade::<Old, New>(|_| Before::Add, |_| After::AddTwo).run().refused, 60);
+}
+
+#[test]
+fn a_command_that_does_something_else_is_found() {
+    version!(Old { limit: Option<u64> }, |it, limit: u64| {
+        it.limit = Some(limit).filter(|limit| *limit > 0);
+        0
+    });
+    version!(New { limit: Option<u64> }, |it, limit: u64| {
+        it.limit = Some(limit);
+        0
+    });
+    let texts = ["gives the two versions different states", "must do the same"];
+    assert_finds(upgrade::<Old, New>(|random| random.below(3), |_| 1).try_run(), &texts);
+    version!(Answering { total: u64 }, |it, more: u16| add(&mut it.total, more) + 1);
+    let outcome = upgrade::<Plain, Answering>(|_| 1, |_| 1).try_run();
+    assert_finds(outcome, &["gives the two versions different responses"]);
+}
+
+#[test]
+fn an_old_command_takes_any_data_while_a_member_is_down() {
+    version!(Old { total: u64 }, |it, value: Value| add(&mut it.total, value.is_array()));
+    version!(New { total: u64 }, |it, value: Value| add(&mut it.total, value.is_array()));
+    let any = |random: &mut Random| {
+        let kinds = [json!(11), json!(10.5), json!("a"), json!(null), json!(true), json!({})];
+        Value::from_iter(kinds.into_iter().filter(|_| random.percent(25)))
+    };
+    assert_eq!(upgrade::<Old, New>(any, any).run().refused, 0);
+}
