@@ -51,6 +51,12 @@ impl Overview {
         for member in &mut cluster.members {
             member.name = names.get(&NodeId(member.id)).cloned();
         }
+        for problem in &mut cluster.problems {
+            if let Some((id, name)) = problem.node.and_then(|id| names.get_key_value(&NodeId(id))) {
+                let node = format!("node {id}");
+                problem.text = problem.text.replacen(&node, &format!("{node} ({name})"), 1);
+            }
+        }
         for service in services.iter_mut().flatten() {
             let holder = service.summary.machine.as_deref();
             if let Some(why) = holder.and_then(|holder| why_indispensable(&cluster, holder)) {

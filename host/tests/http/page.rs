@@ -211,10 +211,10 @@ fn an_operator_sees_who_holds_a_service_its_failover_and_a_witness() {
     shows("service-list", "shop\trunning, healthy\tmachine-2");
     shows("failover-list", "shop: machine-1 → machine-2");
     shows("member-list", "machine-1 (node 1)\tvoter\tdown");
-    shows("problem-list", "node 1");
+    shows("problem-list", "node 1 (machine-1)");
     assert!(!browser.text("#summary").starts_with("Healthy"));
     if let Some(file) = var_os("OPERATIONS_PICTURE") {
-        keep(&browser, File::create(file).unwrap(), 720);
+        keep(&browser, File::create(file).unwrap(), 760);
     }
 
     // Names are text, and fit a phone.

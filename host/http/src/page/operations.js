@@ -94,7 +94,7 @@ function member({ id, name, address, part, witness, up, state, behind, stored })
 function failover({ time, kind, lock, from, to, term }) {
   const date = new Date(time * 1000);
   const node = (id) => names.get(id) ?? `node ${id}`;
-  let text = `Raft leader: ${node(from)} → ${node(to)}, term ${term}`;
+  let text = `Raft leader: ${node(from)} → ${node(to)}, term\u00a0${term}`;
   if (kind === "lock") {
     // An agent adds a random number to its machine's name.
     const isService = lock.startsWith(SERVICE_LOCK);
