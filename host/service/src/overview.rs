@@ -124,6 +124,11 @@ fn problems(service: &ServiceStatus) -> Vec<Problem> {
     let machine = summary.machine.as_deref().unwrap_or_default();
     match summary.state.as_str() {
         _ if service.is_in_maintenance() => {}
+        "stopped" if summary.machines.iter().all(|it| it.state == State::Offline) => {
+            let remedy =
+                "start its agents; on a machine that is new, run `coracle service add` again";
+            problems.push(problem(Critical, "service_stopped", "runs nowhere", remedy));
+        }
         "stopped" => problems.push(problem(Critical, "service_stopped", "runs nowhere", LOOK)),
         "stuck" => {
             let text = format!("does not stop on {machine}, so it cannot move");

@@ -84,6 +84,11 @@ pub fn retire(step: &Step) -> io::Result<()> {
     ring.retain(|key| key.name() != name);
     write(&ring)?;
     complain(format_args!("Key {name} is no longer accepted here."));
+    for other in ring.iter().skip(1).map(Key::name) {
+        complain(format_args!(
+            "warning: key {other} is still accepted; retire it too if it is unused"
+        ));
+    }
     Ok(())
 }
 

@@ -12,6 +12,7 @@ use super::options::AddArguments;
 use super::site::{Site, Spec};
 use super::units::Units;
 use super::{connect, flaws, install, list, remove, suitable};
+use crate::cli::refuse;
 use crate::print::{complain, give_done};
 use crate::servers::ServersArguments;
 use crate::systemd::Systemd;
@@ -20,7 +21,14 @@ use crate::systemd::Systemd;
 pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
     let site = Site::new(&arguments.name)?;
     let old = site.load_to_replace()?;
-    let spec = with_default_ttl(&site, arguments.spec(), old.as_ref())?;
+    let given = arguments.spec();
+    let is_bare = given == Spec { definition: Definition::default(), ready_check: None };
+    let spec = match &old {
+        // As after its file was copied from a backup or from another machine.
+        Some(old) if is_bare => old.clone(),
+        _ if given.definition.resources.is_empty() => refuse("service", NO_RESOURCE.to_owned()),
+        _ => with_default_ttl(&site, given, old.as_ref())?,
+    };
     suitable::check(&site, &spec, old.as_ref().map(|old| &old.definition))
         .map_err(|why| Error::other(format!("{why}; nothing happened")))?;
     if let Some(flaw) = flaws::of_ttl(&site, &spec.definition)? {
@@ -128,6 +136,7 @@ fn note_unguarded(site: &Site, definition: &Definition, summary: &Summary) {
     }
 }
 
+const NO_RESOURCE: &str = "a service needs --unit UNIT, --address ADDRESS/PREFIX or -- COMMAND";
 const PATIENCE: Duration = Duration::from_secs(10);
 const ESCAPE_WINDOW: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(100);

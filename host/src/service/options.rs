@@ -73,7 +73,6 @@ pub struct AddArguments {
 struct Resources(Vec<Resource>);
 
 #[derive(Args)]
-#[group(required = true, multiple = true)]
 struct ResourcesByKind {
     /// A systemd unit, unmodified; may be repeated
     #[arg(long, value_name = "UNIT")]

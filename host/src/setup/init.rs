@@ -95,7 +95,7 @@ fn create(arguments: &InitArguments, site: &Site) -> io::Result<ConfigFile> {
     }
     let bound = arguments.machine.address.clone().unwrap_or_default().bind(address::only)?;
     if !arguments.force
-        && let Some(from) = listen(&bound.socket, &[])?
+        && let Some(from) = listen(&bound.socket, |_| true)?
     {
         return Err(io::Error::other(format!(
             "{from} sends to this address, so this machine seems to belong to a cluster; nothing was \
@@ -127,7 +127,10 @@ fn create(arguments: &InitArguments, site: &Site) -> io::Result<ConfigFile> {
 
 /// Listens for a cluster that still counts this address among its members. A machine that was
 /// reinstalled has no other trace of it.
-pub(super) fn listen(socket: &UdpSocket, ignored: &[SocketAddr]) -> io::Result<Option<SocketAddr>> {
+pub(super) fn listen(
+    socket: &UdpSocket,
+    counts: impl Fn(SocketAddr) -> bool,
+) -> io::Result<Option<SocketAddr>> {
     let begun = Instant::now();
     while let Some(left) = LISTENING.checked_sub(begun.elapsed()).filter(|it| !it.is_zero()) {
         socket.set_read_timeout(Some(left))?;
@@ -136,8 +139,8 @@ pub(super) fn listen(socket: &UdpSocket, ignored: &[SocketAddr]) -> io::Result<O
                 break;
             }
             Err(error) => return Err(error),
-            Ok((_, from)) if ignored.contains(&from) => {}
-            Ok((_, from)) => return Ok(Some(from)),
+            Ok((_, from)) if counts(from) => return Ok(Some(from)),
+            Ok(_) => {}
         }
     }
     Ok(None)

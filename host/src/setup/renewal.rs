@@ -78,14 +78,15 @@ impl Restoration<'_> {
         self.check_data(&data_dir)?;
         let bound = self.machine.address.clone().unwrap_or_default().bind(address::only)?;
         let known = &self.registry.machines;
-        // A witness cannot lead, and a name that does not resolve only makes this check stricter.
-        let witnesses = known.iter().filter(|it| it.witness);
-        let witnesses: Vec<_> = witnesses.filter_map(|it| any_address(&it.address).ok()).collect();
+        // Witnesses and clients cannot lead. Without names, any sender may be a server.
+        let is_at = |it: &Machine, from| any_address(&it.address).is_ok_and(|at| at == from);
+        let is_server =
+            |from| known.is_empty() || known.iter().any(|it| !it.witness && is_at(it, from));
         if !self.force
-            && let Some(from) = init::listen(&bound.socket, &witnesses)?
+            && let Some(from) = init::listen(&bound.socket, is_server)?
         {
             return Err(io::Error::other(format!(
-                "a node of the old cluster at {from} sends to this address; nothing was changed. Stop \
+                "a server of the old cluster at {from} sends to this address; nothing was changed. Stop \
                  it, or use `coracle recover` there, which keeps newer data. --force ignores it"
             )));
         }

@@ -140,7 +140,7 @@ impl Observed {
             Cause::NotFormed => "start all nodes, or a majority with --first-start",
             Cause::Halted => "start a new cluster from the best survivor with `coracle recover`",
             Cause::NoMajority { .. } | Cause::OnlyWitnesses | Cause::OutOfDate { .. } => {
-                "start the members that are down; if they are lost for good, see `coracle recover`"
+                "start the members that are down; if they are lost for good, see `coracle recover` or `coracle restore`"
             }
             Cause::Disk { .. } => "free space on that disk, or replace it",
             _ => "check that UDP passes between all members, and read their logs",
@@ -184,7 +184,8 @@ impl Observed {
                 };
                 warn("member_lost_data", " has restarted without its data", remedy)
             } else {
-                let remedy = "start it with the cluster's key, or replace it: see `coracle join --help`";
+                let remedy =
+                    "start it with the cluster's key, or replace it: see `coracle join --help`";
                 warn("member_down", " does not answer", remedy)
             };
             return vec![problem.at(member.id)];
