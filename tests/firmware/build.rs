@@ -15,7 +15,7 @@ fn main() {
     // member does. The images that are measured have what a TI LM3S6965 has.
     for (kind, flash, ram, stack) in [
         ("tests", "4M", "4M", "1M"),
-        ("examples", "256K", "64K", "28K"),
+        ("examples", "256K", "64K", "27K"),
         ("bins", "256K", "64K", "16K"),
     ] {
         for (symbol, bytes) in [("flash", flash), ("ram", ram), ("stack", stack)] {
