@@ -3,9 +3,9 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use coracle_product::Launcher;
 use coracle_server::service::digest;
 use coracle_server::{Server, Service};
+use coracle_world::Launcher;
 use serde::{Deserialize, Serialize};
 
 use crate::ledger::{Effect, Ledger, Subject, fail};

@@ -2,8 +2,8 @@
 
 use std::ops::RangeInclusive;
 
-use coracle_product::{Exit, Launcher, Sim, Spec};
 use coracle_server::Report;
+use coracle_world::{Exit, Launcher, Sim, Spec};
 
 use crate::ledger::{self, Ledger};
 

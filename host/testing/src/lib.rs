@@ -55,10 +55,10 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use coracle_product::{Sim, Trace};
+use coracle_devices::chance::Chance;
 use coracle_server::Service;
 use coracle_server::service::digest;
-use coracle_sim::chance::Chance;
+use coracle_world::{Sim, Trace};
 
 use checked::Checked;
 use cluster::Cluster;

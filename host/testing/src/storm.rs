@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use coracle_product::{FAIR, Sim};
-use coracle_sim::chance::Chance;
-use coracle_sim::network::{Partition, Weather};
+use coracle_devices::chance::Chance;
+use coracle_devices::network::{Partition, Weather};
+use coracle_world::{FAIR, Sim};
 
 /// Causes one fault after another while `goes_on`, and returns their number.
 pub fn rage(sim: &Sim, members: u32, seed: u64, goes_on: impl Fn() -> bool) -> u64 {

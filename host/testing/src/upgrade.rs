@@ -4,9 +4,9 @@ use std::fmt::Debug;
 use std::rc::Rc;
 
 use coracle::{Index, NodeId};
-use coracle_product::Launcher;
 use coracle_server::service::{convert, digest};
 use coracle_server::{Reason, Service};
+use coracle_world::Launcher;
 
 use crate::checked::Checked;
 use crate::cluster::Cluster;

@@ -6,9 +6,9 @@ use std::marker::PhantomData;
 use std::rc::Rc;
 use std::time::Duration;
 
-use coracle_product::Sim;
+use coracle_devices::chance::Chance;
 use coracle_server::{Failure, Reason, Service, Session};
-use coracle_sim::chance::Chance;
+use coracle_world::Sim;
 
 use crate::Random;
 use crate::cluster::Cluster;

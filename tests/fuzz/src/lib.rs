@@ -15,9 +15,6 @@ pub mod sealed;
 
 // The fake files, fake flash and their contents come from the storages' own tests.
 #[allow(dead_code, reason = "the storages' own tests use the rest")]
-#[path = "../../../host/disk/tests/storage/fake.rs"]
-mod fake;
-#[allow(dead_code, reason = "the storages' own tests use the rest")]
 #[path = "../../../core/flash/tests/storage/script.rs"]
 mod flash_script;
 #[allow(dead_code, reason = "the storages' own tests use the rest")]
@@ -26,6 +23,8 @@ mod nor;
 #[allow(dead_code, reason = "the storages' own tests use the rest")]
 #[path = "../../../host/disk/tests/storage/script.rs"]
 mod script;
+
+use coracle_devices::files as fake;
 
 /// A fuzz target.
 pub type Target = fn(&[u8]);

@@ -18,7 +18,6 @@ pub mod thread;
 mod time;
 
 pub use kernel::{fill_random, random_below, with_seed};
-pub(crate) use logger::logger;
 pub use logger::{log_level, set_logger};
 pub use signals::{Signals, send_signal};
 pub use socket::{PortClaim, UdpSocket, bind, claim_port, session};

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use coracle::{Lease, Ticks, Timing};
+use coracle_devices::chance::Chance;
 use coracle_machines::store::Capacity;
-use coracle_sim::chance::Chance;
 
-use crate::machine::{Naming, Spec};
+use coracle_world::{Naming, Spec};
 
 /// An optional feature or fault of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

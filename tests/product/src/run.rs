@@ -23,20 +23,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use coracle::Key;
+use coracle_devices::chance::Chance;
 use coracle_server::Keyring;
-use coracle_sim::chance::Chance;
 use coracle_store::Client;
 
-use crate::clock::micros;
-use crate::machine::{Entry, Program, Spec};
 use crate::plan::{Choice, Dimension, Plan};
-use crate::sim::{Outcome, Sim};
-use crate::task::TaskId;
-use crate::trace::{self, Trace};
 use crate::workload::history::History;
 use crate::workload::ledger::{self, Gateway, Native};
 use crate::workload::locks::Claim;
 use crate::workload::{bulk, expiry, locks, registers};
+use coracle_world::clock::micros;
+use coracle_world::task::TaskId;
+use coracle_world::trace::{self, Trace};
+use coracle_world::{Entry, Program, Spec};
+use coracle_world::{Outcome, Sim};
 
 pub use load::Load;
 

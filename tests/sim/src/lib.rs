@@ -12,7 +12,6 @@
 )]
 
 pub mod batch;
-pub mod chance;
 pub mod clients;
 pub mod clock;
 pub mod describe;
@@ -25,15 +24,15 @@ pub mod host;
 pub mod hostile;
 pub mod invariants;
 pub mod machine;
-pub mod network;
 pub mod peer;
 pub mod picture;
 pub mod places;
 pub mod plan;
-pub mod queue;
 pub mod rare;
 pub mod report;
 pub mod run;
 pub mod script;
 pub mod sealed;
 pub mod shrink;
+
+pub use coracle_devices::{chance, network, queue};

@@ -6,7 +6,6 @@ mod crash;
 mod damage;
 mod directory;
 mod failing;
-mod fake;
 mod full;
 mod hung;
 mod idle;
@@ -22,3 +21,5 @@ mod slow;
 mod start;
 mod stepped;
 mod waiting;
+
+use coracle_devices::files as fake;

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use coracle::{Checksum, Client, ClientEvent, ClientOptions, ClusterId, Outcome, Server, Ticks};
+use coracle_devices::chance::Chance;
 use coracle_machines::store::{Answer, Response};
-use coracle_sim::chance::Chance;
 use coracle_store::lock::{Ask, Contender, Held, LockStatus, Next, Question, Reply, Trouble};
 use rand_core::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 
 use super::server::{Party, Sent};
-use crate::clock::{Clock, micros};
+use coracle_world::clock::{Clock, micros};
 
 type HoldClient = Client<u32, Checksum, Xoshiro256PlusPlus, 8, 1200>;
 

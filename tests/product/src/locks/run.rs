@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use coracle_sim::chance::Chance;
+use coracle_devices::chance::Chance;
 
 use super::scene::Scene;
 use super::world::{Counts, World};
-use crate::clock::SECOND;
+use coracle_world::clock::SECOND;
 
 /// The results of some runs.
 #[derive(Clone, Debug, Default)]

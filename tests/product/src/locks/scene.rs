@@ -1,9 +1,9 @@
 //! Failures of a cluster at rest, and how soon another command must run after each.
 
-use coracle_sim::chance::Chance;
+use coracle_devices::chance::Chance;
 
 use super::world::{Verdict, World};
-use crate::clock::SECOND;
+use coracle_world::clock::SECOND;
 
 /// A failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,12 +7,12 @@ use coracle::{
     Buffers, Checksum, ClusterId, Condition, Destination, Event, Node, NodeId, Options, Platform,
     Raft, RoleName, Slot, Ticks, Timing,
 };
+use coracle_devices::chance::{Chance, Draws};
 use coracle_machines::Number;
-use coracle_sim::chance::{Chance, Draws};
 use coracle_sim::disk::{Habits, News, Shared};
 use coracle_store::{STANDARD_CAPACITY, Store};
 
-use crate::clock::Clock;
+use coracle_world::clock::Clock;
 
 /// The platform of the nodes.
 pub struct Virtual;

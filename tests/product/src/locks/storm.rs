@@ -1,14 +1,14 @@
 //! Storms of faults, and the calm after them.
 
 use coracle::{Condition, StateMachine};
+use coracle_devices::chance::Chance;
 use coracle_machines::store::{Answer, Query};
-use coracle_sim::chance::Chance;
 use coracle_store::Key;
 
 use super::holder::Habits;
 use super::server::Server;
 use super::world::{Verdict, Weather, World};
-use crate::clock::{SECOND, any_rate};
+use coracle_world::clock::{SECOND, any_rate};
 
 impl World {
     /// Causes random faults for `span`.

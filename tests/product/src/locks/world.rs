@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use coracle::{Condition, StateMachine};
+use coracle_devices::chance::Chance;
 use coracle_machines::store::{Answer, Command, Query};
-use coracle_sim::chance::Chance;
 use coracle_store::Key;
 
 use super::holder::{Deed, Habits, Holder};
 use super::server::{Party, Sent, Server};
-use crate::clock::{Clock, SECOND};
+use coracle_world::clock::{Clock, SECOND};
 
 /// A scheduled event.
 #[derive(Debug)]

@@ -10,15 +10,15 @@ use std::process::ExitStatus;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use coracle_sim::queue::Micros;
+use coracle_devices::queue::Micros;
 use log::{LevelFilter, Log};
 
 use super::stdio::Streams;
 use super::time::Instant;
-use crate::clock::micros;
-use crate::net::Event;
-use crate::task::{self, TaskId};
 use crate::{Sim, Trace};
+use coracle_world::clock::micros;
+use coracle_world::net::Event;
+use coracle_world::task::{self, TaskId};
 
 pub struct Kernel {
     pub sim: Sim,

@@ -7,6 +7,7 @@ use super::kernel::{current, running_kernel};
 /// Sets the logger of the running process, and the most verbose level that it accepts.
 pub fn set_logger(logger: impl Log + 'static, level: LevelFilter) {
     current().logger = Some((Box::leak(Box::new(logger)), level));
+    coracle_world::trace::redirect(running_logger);
     // All simulations share this.
     log::set_max_level(LevelFilter::Trace);
 }
@@ -17,7 +18,7 @@ pub fn log_level() -> LevelFilter {
 }
 
 /// The logger of the running process, if this thread simulates one.
-pub fn logger() -> Option<&'static dyn Log> {
+fn running_logger() -> Option<&'static dyn Log> {
     running_kernel()?;
     let process = current();
     process.logger.filter(|_| process.status.is_none()).map(|(logger, _)| logger)

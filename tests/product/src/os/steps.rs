@@ -17,7 +17,7 @@ use coracle_server::{
 
 use super::kernel::{WaitQueue, is_dead, kernel};
 use super::{Instant, UdpSocket};
-use crate::clock::micros;
+use coracle_world::clock::micros;
 use system::System;
 
 /// Like [`coracle_server::Steps`]. It counts no traffic, and does not reload keys.

@@ -3,11 +3,11 @@
 use std::rc::Rc;
 
 use coracle::Member;
+use coracle_devices::network::NODES;
 use coracle_server::address::encode;
-use coracle_sim::network::NODES;
 
 use super::Run;
-use crate::machine::{Entry, Naming, Spec};
+use coracle_world::{Entry, Naming, Spec};
 
 /// A member keeps its directory and gets another address.
 pub(super) fn relocate(run: &Rc<Run>) {

@@ -5,8 +5,8 @@ use std::rc::Rc;
 use coracle_store::Change;
 
 use super::{Run, disasters};
-use crate::machine::Program;
 use crate::workload::registers;
+use coracle_world::Program;
 
 /// Turns `--copies 2` on, loses a server, and turns it off again.
 pub(super) fn episode(run: &Rc<Run>) {

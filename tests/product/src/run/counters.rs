@@ -6,7 +6,7 @@ use std::rc::Rc;
 use coracle_store::{Change, StoreError};
 
 use super::Run;
-use crate::task::TaskId;
+use coracle_world::task::TaskId;
 
 pub(super) struct Counters {
     pub keys: [String; 2],

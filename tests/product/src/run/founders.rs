@@ -6,7 +6,7 @@ use coracle::{Condition, Epoch, NodeId};
 use coracle_server::address::encode;
 
 use super::{FIRST_KEY, Run};
-use crate::machine::{Entry, Exit, Program, Spec};
+use coracle_world::{Entry, Exit, Program, Spec};
 
 #[derive(Clone, Copy, Debug)]
 enum Mishap {

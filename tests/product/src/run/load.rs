@@ -8,10 +8,10 @@ use clap::ValueEnum;
 
 use super::Run;
 use crate::plan::{Choice, Dimension, Plan};
-use crate::sim::Sim;
-use crate::task::TaskId;
 use crate::workload::frontend::{self, Frontend};
 use crate::workload::registers;
+use coracle_world::Sim;
+use coracle_world::task::TaskId;
 
 /// Three clients without keys that write and read registers until [`check`](Self::check).
 pub struct Load {

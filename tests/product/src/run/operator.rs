@@ -4,14 +4,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use coracle::{Change, Key, NodeId, Part};
+use coracle_devices::network::NODES;
 use coracle_server::{Keyring, Session};
-use coracle_sim::network::NODES;
 use coracle_store::{Refusal, StoreError};
 
 use super::Run;
-use crate::machine::{Entry, Exit, Program, Spec};
 use crate::plan::Dimension;
 use crate::workload::registers;
+use coracle_world::{Entry, Exit, Program, Spec};
 
 /// Restarts the members one by one, with the current program.
 pub(super) fn restart_all(run: &Rc<Run>) {

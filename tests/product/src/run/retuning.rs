@@ -2,11 +2,11 @@
 
 use std::rc::Rc;
 
-use coracle_sim::network::Partition;
+use coracle_devices::network::Partition;
 
 use super::Run;
-use crate::machine::Spec;
 use crate::workload::registers;
+use coracle_world::Spec;
 
 pub(super) fn episode(run: &Rc<Run>) {
     if !run.plan.spec.has_disk || run.voters().len() < 3 || run.servers().len() < 2 {

@@ -3,11 +3,11 @@
 use std::rc::Rc;
 
 use coracle::{Change, NodeId, Part};
+use coracle_devices::network::NODES;
 use coracle_server::address::encode;
-use coracle_sim::network::NODES;
 
 use super::Run;
-use crate::machine::{Entry, Spec};
+use coracle_world::{Entry, Spec};
 
 /// Makes a few changes, sometimes in a storm.
 pub(super) fn episode(run: &Rc<Run>) {

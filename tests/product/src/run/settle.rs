@@ -4,8 +4,8 @@ use coracle::{Condition, Part, Status};
 use coracle_server::Report;
 
 use super::Run;
-use crate::machine::Exit;
 use crate::plan::Dimension;
+use coracle_world::Exit;
 
 impl Run {
     /// Waits until all members follow one leader and are up to date. Does what a halted node asks for.

@@ -3,14 +3,14 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use coracle_devices::network::Partition;
+use coracle_devices::queue::Micros;
 use coracle_sim::faults::{Phase, Trouble, Victim, phases, victim};
-use coracle_sim::network::Partition;
-use coracle_sim::queue::Micros;
 
 use super::Run;
-use crate::net::FAIR;
 use crate::plan::Dimension;
-use crate::task::TaskId;
+use coracle_world::net::FAIR;
+use coracle_world::task::TaskId;
 
 /// How much a storm may break.
 #[derive(Clone, Copy, PartialEq, Eq)]

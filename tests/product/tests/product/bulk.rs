@@ -5,9 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use coracle::{Ticks, Timing};
+use coracle_devices::network::Weather;
+use coracle_devices::queue::Micros;
 use coracle_product::{Sim, Spec};
-use coracle_sim::network::Weather;
-use coracle_sim::queue::Micros;
 use coracle_store::Change;
 
 use crate::{all, set, slow_elections, until_leader};

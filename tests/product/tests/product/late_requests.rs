@@ -1,9 +1,9 @@
 //! Copies of membership requests that arrive after a later change.
 
 use coracle::{Change, NodeId};
+use coracle_devices::network::Weather;
+use coracle_devices::queue::Micros;
 use coracle_product::{FAIR, Sim};
-use coracle_sim::network::Weather;
-use coracle_sim::queue::Micros;
 
 use crate::removal::{remove, until_removed};
 use crate::{SECOND, join, status, trio, until_leader, until_logged, until_voters};

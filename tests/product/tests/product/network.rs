@@ -3,10 +3,10 @@
 use std::sync::mpsc::channel;
 
 use coracle::Key;
+use coracle_devices::network::{Partition, Weather};
+use coracle_devices::queue::Micros;
 use coracle_product::{FAIR, Load, Sim, Spec, Trace};
 use coracle_server::{Failure, Keyring};
-use coracle_sim::network::{Partition, Weather};
-use coracle_sim::queue::Micros;
 use coracle_store::{Change, Client, StoreError};
 
 use crate::{FOREVER, SECOND, all, get, others, set, status, trio, until_leader, until_voters};

@@ -1,9 +1,9 @@
 //! One survivor starts a new cluster.
 
 use coracle::{Condition, Ticks, Timing};
+use coracle_devices::network::Weather;
 use coracle_product::{Entry, Naming, Sim, Spec, Trace};
 use coracle_server::Failure;
-use coracle_sim::network::Weather;
 use coracle_store::Change;
 
 use crate::bulk::link;

@@ -1,9 +1,9 @@
 //! An operator changes the members.
 
 use coracle::{Change, NodeId};
+use coracle_devices::network::Weather;
 use coracle_product::{Entry, Exit, FAIR, Load, Sim, Spec};
 use coracle_server::Failure;
-use coracle_sim::network::Weather;
 
 use crate::{SECOND, all, join, slow_elections, trio, until_leader, until_logged, until_voters};
 

@@ -5,10 +5,10 @@ mod server;
 use std::rc::Rc;
 use std::time::Duration;
 
+use coracle_devices::chance::Chance;
+use coracle_devices::network::Partition;
 use coracle_product::{Sim, Spec, Trace};
 use coracle_service::{Definition, Interval, Resource, Summary, View, changes};
-use coracle_sim::chance::Chance;
-use coracle_sim::network::Partition;
 use coracle_store::Change;
 
 use server::{SERVICE, Server, World};

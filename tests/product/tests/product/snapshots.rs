@@ -1,8 +1,8 @@
 //! A state far larger than the log on its way to a new member, while commands continue.
 
 use coracle::{Change, Counters, NodeId, Ticks, Timing};
+use coracle_devices::network::Weather;
 use coracle_product::{Entry, Exit, FAIR, Load, Sim, Spec};
-use coracle_sim::network::Weather;
 
 use crate::{SECOND, status, until_leader, until_logged, until_settled};
 

@@ -5,10 +5,10 @@
 use std::time::Duration;
 
 use coracle::{NodeId, Part, Ticks, Timing};
+use coracle_devices::chance::Chance;
+use coracle_devices::network::NODES;
 use coracle_product::{Entry, Program, Sim, Spec, Trace};
 use coracle_server::Failure;
-use coracle_sim::chance::Chance;
-use coracle_sim::network::NODES;
 use coracle_store::{Change, Client};
 
 use crate::{SECOND, status, two_and_a_witness, until_leader};

@@ -15,10 +15,10 @@ use coracle_server::{Environment, HostStorage, Network, Traffic};
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 
-use crate::clock::micros;
-use crate::disk::Disk;
 use crate::os::kernel::kernel;
 use crate::os::socket::{is_local, loopback_for};
+use coracle_world::clock::micros;
+use coracle_world::disk::Disk;
 
 #[derive(Clone, Default)]
 pub struct System(Rc<RefCell<State>>);

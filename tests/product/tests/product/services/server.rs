@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
+use coracle_devices::chance::Chance;
 use coracle_product::{Sim, TaskId};
 use coracle_service::{
     Action, Agent, Definition, Event, Report, Resource, State, Step, View, changes, lock_name,
 };
-use coracle_sim::chance::Chance;
 use coracle_store::Client;
 use coracle_store::lock::{LockOptions, LockStatus};
 

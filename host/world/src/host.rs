@@ -7,18 +7,18 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use coracle_devices::network::Address;
+use coracle_devices::queue::Micros;
 use coracle_disk::{Ballot, DiskError, Identity, Options, Recovered, Stepper};
 use coracle_server::limits::DATAGRAM_BYTES;
 use coracle_server::{Environment, HostStorage, Network, Traffic};
-use coracle_sim::network::Address;
-use coracle_sim::queue::Micros;
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 
 use crate::disk::Disk;
-use crate::fake::Fake;
 use crate::machine::{Chore, Naming};
 use crate::net::{Event, SharedNet};
+use coracle_devices::files::Fake;
 
 /// The machine as one process sees it.
 #[derive(Clone)]

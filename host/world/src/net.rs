@@ -6,17 +6,17 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use coracle_devices::chance::{Chance, mix, mix_bytes};
+use coracle_devices::network::{Address, Network, Weather};
+use coracle_devices::queue::{Micros, Queue};
 use coracle_server::Transport;
-use coracle_sim::chance::{Chance, mix, mix_bytes};
-use coracle_sim::network::{Address, Network, Weather};
-use coracle_sim::queue::{Micros, Queue};
 
 use crate::clock::{Clock, micros};
 use crate::machine::Chore;
 use crate::task::{self, TaskId};
 
 /// Something that happens at a point in virtual time.
-pub(crate) enum Event {
+pub enum Event {
     Datagram {
         from: SocketAddr,
         to: SocketAddr,
@@ -41,7 +41,7 @@ pub(crate) enum Event {
 }
 
 /// Everything that members and clients share.
-pub(crate) struct Net {
+pub struct Net {
     pub queue: Queue<Event>,
     pub network: Network,
     pub chance: Chance,
@@ -62,7 +62,7 @@ pub(crate) struct Net {
 }
 
 /// The machine of one client.
-pub(crate) struct ClientHost {
+pub struct ClientHost {
     pub clock: Clock,
     /// Its process is stopped until then.
     pub paused_until: Micros,
@@ -78,10 +78,10 @@ struct Inbox {
 
 /// A handle to the [`Net`]. It is never locked while a task is suspended.
 #[derive(Clone)]
-pub(crate) struct SharedNet(Arc<Mutex<Net>>);
+pub struct SharedNet(Arc<Mutex<Net>>);
 
 /// A client's socket and clock.
-pub(crate) struct Socket {
+pub struct Socket {
     net: SharedNet,
     host: usize,
     address: SocketAddr,
@@ -271,4 +271,4 @@ fn client_ip(host: usize) -> IpAddr {
 }
 
 /// An hour, in microseconds.
-pub(crate) const LONGEST_WAIT: u64 = 3_600_000_000;
+pub const LONGEST_WAIT: u64 = 3_600_000_000;

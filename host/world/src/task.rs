@@ -8,10 +8,10 @@ use corosensei::{Coroutine, CoroutineResult, Yielder};
 
 /// Identifies a task within its simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TaskId(pub(crate) usize);
+pub struct TaskId(pub usize);
 
 /// A suspended task. Dropping it unwinds its stack.
-pub(crate) struct Task(Coroutine<(), (), ()>);
+pub struct Task(Coroutine<(), (), ()>);
 
 /// The task that runs on this thread, if any.
 type Running = Option<(TaskId, NonNull<Yielder<(), ()>>)>;
@@ -24,7 +24,7 @@ thread_local! {
 struct Leave;
 
 impl Task {
-    pub(crate) fn new(id: TaskId, body: impl FnOnce() + 'static) -> Self {
+    pub fn new(id: TaskId, body: impl FnOnce() + 'static) -> Self {
         let stack = DefaultStack::new(STACK_BYTES).expect("memory for a stack");
         Self(Coroutine::with_stack(stack, move |yielder, ()| {
             RUNNING.set(Some((id, NonNull::from(yielder))));
@@ -33,7 +33,7 @@ impl Task {
     }
 
     /// Runs the task until it blocks. Returns whether it has finished.
-    pub(crate) fn resume(&mut self) -> bool {
+    pub fn resume(&mut self) -> bool {
         let _leave = Leave;
         matches!(self.0.resume(()), CoroutineResult::Return(()))
     }
@@ -55,18 +55,18 @@ impl Drop for Leave {
 }
 
 /// The task that calls this.
-pub(crate) fn current() -> TaskId {
+pub fn current() -> TaskId {
     running().expect("only tasks may block")
 }
 
 /// The task that calls this, or `None` in the event loop.
-pub(crate) fn running() -> Option<TaskId> {
+pub fn running() -> Option<TaskId> {
     RUNNING.get().map(|(id, _)| id)
 }
 
 /// Returns to the event loop until it resumes the calling task.
 #[allow(unsafe_code, reason = "the product's blocking calls cannot pass a yielder down")]
-pub(crate) fn suspend() {
+pub fn suspend() {
     let (id, yielder) = RUNNING.get().expect("only tasks may block");
     // SAFETY: `RUNNING` is set only while that task's body runs, and the yielder outlives the body.
     unsafe { yielder.as_ref() }.suspend(());

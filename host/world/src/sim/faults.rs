@@ -3,15 +3,15 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use coracle_sim::network::{Address, Partition, Weather};
-use coracle_sim::queue::Micros;
+use coracle_devices::network::{Address, Partition, Weather};
+use coracle_devices::queue::Micros;
 
 use super::Sim;
 use crate::clock::{any_rate, micros};
-use crate::fake::Fake;
 use crate::machine::Chore;
 use crate::net::FAIR;
 use crate::program::id_of;
+use coracle_devices::files::Fake;
 
 impl Sim {
     /// Kills a member's process. Its machine reports the closed port.

@@ -8,10 +8,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use coracle::{Lease, Ticks, Timing};
+use coracle_devices::queue::Micros;
 use coracle_disk::Stepper;
 use coracle_machines::store::Capacity;
 use coracle_server::{End, Endpoint, Keyring, Network, Outbox};
-use coracle_sim::queue::Micros;
 use coracle_store::STANDARD_CAPACITY;
 
 use crate::clock::{Clock, micros};
@@ -100,7 +100,7 @@ pub enum Exit {
 }
 
 /// Work that a machine has scheduled.
-pub(crate) enum Chore {
+pub enum Chore {
     Start,
     Timer,
     /// A pause or a hang may be over.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle_sim::chance::Chance;
+use coracle_devices::chance::Chance;
 
 /// A clock in microseconds. Only its rate is related to the true time.
 #[derive(Clone, Copy, Debug)]

@@ -11,10 +11,10 @@ use std::sync::MutexGuard;
 use std::time::Duration;
 
 use coracle::{Member, RoleName, Status};
+use coracle_devices::network::{Address, NODES};
+use coracle_devices::queue::Micros;
 use coracle_server::address::server;
 use coracle_server::{Keyring, Session};
-use coracle_sim::network::{Address, NODES};
-use coracle_sim::queue::Micros;
 use coracle_store::Client;
 
 use crate::clock::micros;
@@ -50,7 +50,7 @@ pub struct Outcome {
 }
 
 impl Sim {
-    pub(crate) fn new(seed: u64, trace: Trace) -> Self {
+    pub fn new(seed: u64, trace: Trace) -> Self {
         trace::begin(trace);
         Self(Rc::new(World {
             net: SharedNet::new(seed),
@@ -95,15 +95,15 @@ impl Sim {
         Self::run(seed, Trace::On, script).verdict.unwrap_or_else(|why| panic!("{why}"));
     }
 
-    pub(crate) fn seed_of_test() -> u64 {
+    pub fn seed_of_test() -> u64 {
         std::env::var("SEED").map_or(0, |seed| seed.parse().expect("SEED is a number"))
     }
 
-    pub(crate) fn net(&self) -> MutexGuard<'_, Net> {
+    pub fn net(&self) -> MutexGuard<'_, Net> {
         self.0.net.lock()
     }
 
-    pub(crate) fn step(&self) {
+    pub fn step(&self) {
         let mut net = self.net();
         let event = net.queue.take().expect("the script always waits for a time");
         trace::set_time(net.now());
@@ -143,7 +143,7 @@ impl Sim {
     }
 
     /// When all datagrams that are in flight will have arrived.
-    pub(crate) fn last_arrival(&self) -> Duration {
+    pub fn last_arrival(&self) -> Duration {
         Duration::from_micros(self.net().last_arrival.0)
     }
 
@@ -260,7 +260,7 @@ impl Sim {
     }
 
     /// Makes a member join at its next start, through the current addresses of these members.
-    pub(crate) fn join_through(&self, id: u32, via: Vec<u32>) {
+    pub fn join_through(&self, id: u32, via: Vec<u32>) {
         self.configure(id, |spec| {
             spec.entry = Entry::Joins { via, is_voter: spec.entry.is_voter() }
         });
@@ -332,7 +332,7 @@ impl Sim {
     }
 
     /// Whether a member has stored a log entry, whether or not it is running.
-    pub(crate) fn has_stored(&self, id: u32) -> bool {
+    pub fn has_stored(&self, id: u32) -> bool {
         let on_disk = || self.machine(id).disk.borrow().has_entries();
         self.status(id).map_or_else(on_disk, |status| status.durable.0 > 0)
     }
@@ -384,7 +384,7 @@ impl Sim {
         self.machine(id).process.as_ref().map(|process| process.members()).unwrap_or_default()
     }
 
-    pub(crate) fn is_foreign(&self, id: u32) -> bool {
+    pub fn is_foreign(&self, id: u32) -> bool {
         matches!(self.machine(id).spec.entry, Entry::Foreign { .. })
     }
 

@@ -7,13 +7,13 @@ use coracle_server::HostStorage;
 use rand_core::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 
-use crate::fake::Fake;
+use coracle_devices::files::Fake;
 
 /// Writes a snapshot into memory.
-pub(crate) type MemoryTask = Box<dyn FnOnce() + Send>;
+pub type MemoryTask = Box<dyn FnOnce() + Send>;
 
 #[derive(Default)]
-pub(crate) struct Disk {
+pub struct Disk {
     pub files: Fake,
     /// Present while a member has the directory open.
     pub stepper: Option<Stepper>,

@@ -4,10 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::fmt::Display;
 use std::sync::Once;
 
-use coracle_sim::queue::Micros;
+use coracle_devices::queue::Micros;
 use log::{Level, LevelFilter, Log, Metadata, Record};
-
-use crate::os;
 
 /// What happens to log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +16,9 @@ pub enum Trace {
     On,
 }
 
+/// Returns the logger that takes the current log line instead of the trace, if any.
+pub type Redirect = fn() -> Option<&'static dyn Log>;
+
 struct Logger;
 
 thread_local! {
@@ -26,11 +27,12 @@ thread_local! {
     static NOW: Cell<Micros> = const { Cell::new(Micros(0)) };
     /// The member that is running, if any.
     static NODE: Cell<Option<u32>> = const { Cell::new(None) };
+    static REDIRECT: Cell<Redirect> = const { Cell::new(|| None) };
     static LINES: RefCell<Vec<(u32, String)>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Starts the trace of a simulation on this thread.
-pub(crate) fn begin(trace: Trace) {
+pub fn begin(trace: Trace) {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {
         // A user's tests may have a logger of their own.
@@ -46,16 +48,21 @@ pub(crate) fn begin(trace: Trace) {
 }
 
 /// Sets the level that members see. It is independent of tracing, which must not change a run.
-pub(crate) fn set_level(level: Level) {
+pub fn set_level(level: Level) {
     LEVEL.set(level);
 }
 
-pub(crate) fn set_time(now: Micros) {
+/// Lets the simulated processes on this thread have their own loggers.
+pub fn redirect(to: Redirect) {
+    REDIRECT.set(to);
+}
+
+pub fn set_time(now: Micros) {
     NOW.set(now);
 }
 
 /// Attributes what `act` logs to a member.
-pub(crate) fn as_node<T>(id: u32, act: impl FnOnce() -> T) -> T {
+pub fn as_node<T>(id: u32, act: impl FnOnce() -> T) -> T {
     let before = NODE.replace(Some(id));
     let result = act();
     NODE.set(before);
@@ -63,14 +70,14 @@ pub(crate) fn as_node<T>(id: u32, act: impl FnOnce() -> T) -> T {
 }
 
 /// Prints a line of the script.
-pub(crate) fn say(text: impl Display) {
+pub fn say(text: impl Display) {
     if TRACE.get() == Trace::On {
         println!("{:>11} -- {text}", NOW.get().to_string());
     }
 }
 
 /// Everything that a member has logged.
-pub(crate) fn log_of(id: u32) -> String {
+pub fn log_of(id: u32) -> String {
     LINES.with_borrow(|lines| {
         lines.iter().filter(|(of, _)| *of == id).flat_map(|(_, line)| [line, "\n"]).collect()
     })
@@ -78,11 +85,11 @@ pub(crate) fn log_of(id: u32) -> String {
 
 impl Log for Logger {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        os::logger().map_or(metadata.level() <= LEVEL.get(), |logger| logger.enabled(metadata))
+        REDIRECT.get()().map_or(metadata.level() <= LEVEL.get(), |logger| logger.enabled(metadata))
     }
 
     fn log(&self, record: &Record<'_>) {
-        if let Some(logger) = os::logger() {
+        if let Some(logger) = REDIRECT.get()() {
             return logger.log(record);
         }
         if TRACE.get() == Trace::Off {
