@@ -283,9 +283,6 @@ mod raft;
 mod random;
 mod round_trip;
 mod seal;
-#[cfg(test)]
-#[path = "../tests/protocol/support/seeded.rs"]
-mod seeded;
 mod sizes;
 mod snapshot;
 mod sort;

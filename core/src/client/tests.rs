@@ -8,9 +8,9 @@ use rand_core::TryRng;
 use super::*;
 use crate::message::{Admin, Answer, Message, Reply, Request, Want};
 use crate::seal::Checksum;
-use crate::seeded::Random;
 use crate::types::{ClusterId, Term};
 use crate::wire::{self, ClientRoute, Header, Route};
+use coracle_kit::seeded::Random;
 
 mod hostile;
 mod lossy;

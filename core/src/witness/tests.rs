@@ -2,9 +2,9 @@ use super::*;
 use crate::message::{Answer, Append, Message, Request, VoteRequest, Want};
 use crate::options::Timing;
 use crate::seal::Checksum;
-use crate::seeded::Random;
 use crate::status::{Condition, Counters, Health, RoleName, Status};
 use crate::types::{ClientId, ClusterId, Index, Term};
+use coracle_kit::seeded::Random;
 
 mod epochs;
 mod votes;

@@ -5,7 +5,8 @@ use std::time::Instant;
 
 use cpu_time::ThreadTime;
 
-use crate::allocations;
+use coracle_kit::allocations::{self, Counting};
+
 use crate::cluster::Traffic;
 
 /// The cost of one command.
@@ -61,3 +62,6 @@ impl Measurement {
         }
     }
 }
+
+#[global_allocator]
+static COUNTING: Counting = Counting;

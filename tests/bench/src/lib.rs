@@ -1,7 +1,6 @@
 //! Measures the cost of one command for three nodes in one thread, without a network: each datagram
 //! is encoded into a buffer and handed to its receiver.
 
-pub mod allocations;
 mod cluster;
 mod command;
 mod envelope;

@@ -3,11 +3,10 @@
 
 pub mod board;
 pub mod count;
-// By its path, so that an image needs none of the rules, which take minutes to optimise.
-#[path = "../../../core/tests/protocol/support/seeded.rs"]
-pub mod random;
 pub mod stack;
 pub mod thin;
+
+pub use coracle_kit::seeded as random;
 
 #[doc(hidden)]
 pub use {cortex_m, cortex_m_rt, defmt, defmt_semihosting, semihosting};

@@ -13,18 +13,9 @@ pub mod flash;
 mod input;
 pub mod sealed;
 
-// The fake files, fake flash and their contents come from the storages' own tests.
-#[allow(dead_code, reason = "the storages' own tests use the rest")]
-#[path = "../../../core/flash/tests/storage/script.rs"]
-mod flash_script;
-#[allow(dead_code, reason = "the storages' own tests use the rest")]
-#[path = "../../../core/flash/tests/storage/nor.rs"]
-mod nor;
-#[allow(dead_code, reason = "the storages' own tests use the rest")]
-#[path = "../../../host/disk/tests/storage/script.rs"]
-mod script;
-
 use coracle_devices::files as fake;
+use coracle_kit::disk_script as script;
+use coracle_kit::flash::{nor, script as flash_script};
 
 /// A fuzz target.
 pub type Target = fn(&[u8]);

@@ -12,8 +12,6 @@ mod message;
 mod network;
 mod room;
 mod run;
-#[path = "../../../core/tests/protocol/support/seeded.rs"]
-pub mod seeded;
 mod sent;
 mod snapshots;
 
@@ -34,6 +32,7 @@ pub use snapshots::{SNAPSHOT_BYTES, Snapshots, summary, write_state};
 
 use coracle::Member;
 use coracle::{ClusterId, Incarnation, LogSize, MemberId, NodeId, Options, Sizes, Ticks, Timing};
+pub use coracle_kit::seeded;
 
 /// The cluster id of all nodes.
 pub const CLUSTER: ClusterId = ClusterId(0x0c0f_fee0_dead_beef);

@@ -2,27 +2,19 @@
 
 mod cluster;
 mod console;
-#[path = "../../../tests/protocol/support/shared.rs"]
-mod kit;
-#[allow(dead_code, reason = "these tests use a part of it")]
-#[path = "../../../flash/tests/storage/nor.rs"]
-mod nor;
 mod power;
 mod promises;
 mod seed;
 mod silence;
 mod slow_flash;
 
-/// What `nor` imports.
-mod script {
-    pub type Chance = rand_xoshiro::Xoshiro256PlusPlus;
-}
-
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use coracle::Ticks;
 use coracle_board::Chip;
+use coracle_kit::flash::{nor, script};
+use coracle_kit::nodes as kit;
 use rand_core::SeedableRng;
 use script::Chance;
 

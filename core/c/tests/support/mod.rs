@@ -1,8 +1,5 @@
 //! A program with one node, as one in C would have it: memory, a state machine that adds, and a clock.
 
-#[path = "../../../tests/protocol/support/seeded.rs"]
-mod seeded;
-
 use core::cell::Cell;
 use core::ffi::{c_int, c_void};
 use std::alloc::{Layout, alloc_zeroed, dealloc};
@@ -12,6 +9,7 @@ use coracle_c::{
     BUILD, DATAGRAM_BYTES, Error, Event, FLASH_PAGE_BYTES, FlashOptions, Kind, LOG_BYTES,
     NodeMemory, Options, SnapshotSink, SnapshotSource,
 };
+use coracle_kit::seeded;
 
 pub struct Program {
     node: *mut NodeMemory,

@@ -6,12 +6,11 @@ mod damage;
 mod first_start;
 mod full;
 mod images;
-#[path = "../../../tests/protocol/support/shared.rs"]
-mod kit;
 mod node;
-mod nor;
 mod record;
 mod ring;
-mod script;
 mod start;
 mod witness;
+
+use coracle_kit::flash::{nor, script};
+use coracle_kit::nodes as kit;

@@ -21,7 +21,7 @@ fn salt(name: u8) -> Salt {
 fn clients_come_move_and_go_as_in_a_list() {
     let mut table = Guests::<u8, ROOM>::new();
     let mut list: List<(u8, Option<u8>, Ticks)> = List::new();
-    let mut dice = crate::seeded::Random::new(1);
+    let mut dice = coracle_kit::seeded::Random::new(1);
     let mut draw = |below: u8| u8::try_from(dice.below(below.into())).unwrap();
     let mut was_full = false;
     for now in (0..3000).map(Ticks) {

@@ -1,17 +1,7 @@
 //! Thousands of random operations on tiny logs, each compared with a plain list of entries.
 
 use super::*;
-use crate::seeded::Random;
-
-impl Random {
-    fn byte(&mut self) -> u8 {
-        u8::try_from(self.below(256)).unwrap()
-    }
-
-    fn size_below(&mut self, bound: u64) -> usize {
-        usize::try_from(self.below(bound)).unwrap()
-    }
-}
+use coracle_kit::seeded::Random;
 
 /// The entries after `base`, each as its term and encoding.
 #[derive(Clone)]

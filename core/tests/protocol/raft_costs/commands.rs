@@ -1,6 +1,6 @@
 //! The cost of commands, until all members have applied them.
 
-use super::setup::Cluster;
+use super::setup::{Cluster, Setup};
 use super::{Costs, keep_to_budgets};
 use crate::support::network::{BAD, CALM, FAR, LOSSY, NARROW, SHUFFLED, Weather};
 

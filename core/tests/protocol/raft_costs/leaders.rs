@@ -1,6 +1,6 @@
 //! The cost of electing the first leader, and a successor after it is cut off.
 
-use super::setup::Cluster;
+use super::setup::{Cluster, Setup};
 use super::{Costs, keep_to_budgets};
 use crate::support::network::{BAD, CALM, FAR, LOSSY, SHUFFLED, Weather};
 

@@ -4,7 +4,7 @@ use coracle::Part;
 
 use super::commands::{load, measure};
 use super::keep_to_budgets;
-use super::setup::Cluster;
+use super::setup::{Cluster, Setup};
 use crate::support::network::{BAD, CALM, FAR, LOSSY, NARROW, SHUFFLED};
 
 #[test]

@@ -12,14 +12,28 @@ use crate::support::seeded::Random;
 
 pub type Cluster = Nodes<Board<Commands, VolatileSnapshots<Vec<u8>>>, 4>;
 
-impl Cluster {
+/// Starts and observes a [`Cluster`].
+pub trait Setup {
     /// Three servers that have just started.
-    pub fn of_servers(seed: u64, weather: Weather) -> Self {
+    fn of_servers(seed: u64, weather: Weather) -> Self;
+    /// Two servers, and a witness as the last member.
+    fn with_witness(seed: u64, weather: Weather) -> Self;
+    fn boot_all(seed: u64, weather: Weather, has_witness: bool) -> Self;
+    /// Restarts a member without its data.
+    fn restart(&mut self, place: usize);
+    fn boot(&mut self, place: usize, seed: u64, is_witness: bool);
+    /// The place of the leader with the highest term.
+    fn latest_leader(&self) -> Option<usize>;
+    /// Whether all members follow one leader, and have applied its log.
+    fn agrees(&self) -> bool;
+}
+
+impl Setup for Cluster {
+    fn of_servers(seed: u64, weather: Weather) -> Self {
         Self::boot_all(seed, weather, false)
     }
 
-    /// Two servers, and a witness as the last member.
-    pub fn with_witness(seed: u64, weather: Weather) -> Self {
+    fn with_witness(seed: u64, weather: Weather) -> Self {
         Self::boot_all(seed, weather, true)
     }
 
@@ -32,8 +46,7 @@ impl Cluster {
         cluster
     }
 
-    /// Restarts a member without its data.
-    pub fn restart(&mut self, place: usize) {
+    fn restart(&mut self, place: usize) {
         let seed = self.network.random.next();
         self.boot(place, seed, false);
     }
@@ -51,16 +64,14 @@ impl Cluster {
         self.settle();
     }
 
-    /// The place of the leader with the highest term.
-    pub fn latest_leader(&self) -> Option<usize> {
+    fn latest_leader(&self) -> Option<usize> {
         let nodes = self.running().map(Node::raft).enumerate();
         let leaders =
             nodes.filter(|(_, raft)| raft.role() == RoleName::Leader && raft.commit() > Index(0));
         leaders.max_by_key(|(_, raft)| raft.term()).map(|(place, _)| place)
     }
 
-    /// Whether all members follow one leader, and have applied its log.
-    pub fn agrees(&self) -> bool {
+    fn agrees(&self) -> bool {
         let Some(leader) = self.latest_leader().and_then(|place| self.nodes[place].as_ref()) else {
             return false;
         };

@@ -3,7 +3,7 @@
 use super::commands::{load, measure};
 use super::keep_to_budgets;
 use super::leaders::change;
-use super::setup::Cluster;
+use super::setup::{Cluster, Setup};
 use crate::support::network::{BAD, CALM, FAR, LOSSY, SHUFFLED};
 
 #[test]

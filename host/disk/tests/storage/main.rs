@@ -13,7 +13,6 @@ mod later;
 mod lives;
 mod lost;
 mod node;
-mod script;
 mod segments;
 mod sending;
 mod simulated;
@@ -23,3 +22,4 @@ mod stepped;
 mod waiting;
 
 use coracle_devices::files as fake;
+use coracle_kit::disk_script as script;

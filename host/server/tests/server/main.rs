@@ -1,6 +1,5 @@
 //! The server's integration tests, with real sockets, threads and clocks.
 
-mod built;
 mod examples;
 mod generals;
 mod long;
@@ -10,3 +9,5 @@ mod safety;
 mod service;
 mod session;
 mod sizes;
+
+use coracle_kit::built;

@@ -1,8 +1,6 @@
 //! The client with three members, as programs use them: real sockets on the loopback interface.
 
 mod backup;
-#[path = "../../../server/tests/server/built.rs"]
-mod built;
 mod cluster;
 mod epochs;
 mod locks;
@@ -17,6 +15,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use cluster::{Cluster, client};
+use coracle_kit::built;
 use coracle_machines::Number;
 use coracle_server::address::loopback;
 use coracle_server::{Failure, Server};

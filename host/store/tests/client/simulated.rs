@@ -19,14 +19,13 @@ macro_rules! with_both_stores {
 
 mod copies;
 mod expiry;
-#[path = "../../../../core/tests/protocol/support/shared.rs"]
-mod kit;
 mod large;
 mod reserve;
 mod world;
 
 use std::time::Duration;
 
+use coracle_kit::nodes as kit;
 use coracle_server::Transport;
 use coracle_store::lock::{Driver, LockOptions, LockStatus};
 use coracle_store::{Change, EventKind, Store};

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use coracle::Key;
-use coracle_bench::allocations::count;
+use coracle_kit::allocations::{Counting, count};
 use coracle_machines::{LIMIT_BYTES, Machine, Number, Slot};
 use coracle_udp::ports::free_ports;
 
@@ -58,3 +58,6 @@ fn members_allocate_nothing_for_a_command() {
     commands.sort_unstable();
     assert_eq!(commands[900], 0, "one command in ten has members allocate something");
 }
+
+#[global_allocator]
+static COUNTING: Counting = Counting;

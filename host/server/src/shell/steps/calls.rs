@@ -6,7 +6,7 @@ use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
 use coracle::{ClientEvent, Outcome, RoleName, Ticks};
-use coracle_bench::allocations::count;
+use coracle_kit::allocations::count;
 use coracle_machines::Command;
 use coracle_udp::ports::free_ports;
 

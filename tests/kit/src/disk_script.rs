@@ -12,7 +12,7 @@ use coracle_disk::{
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
-use crate::fake::{Fake, below};
+use coracle_devices::files::{Fake, below};
 
 pub type Chance = Xoshiro256PlusPlus;
 

@@ -36,6 +36,12 @@ pub struct Trio {
     pub dropped: usize,
 }
 
+impl Default for Trio {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Trio {
     pub fn new() -> Self {
         Self::with_log(65536, 1024)

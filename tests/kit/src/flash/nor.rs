@@ -10,7 +10,7 @@ use embedded_storage::nor_flash::{ErrorType, NorFlash, NorFlashError, NorFlashEr
 use embedded_storage::nor_flash::{ReadNorFlash, check_erase, check_read, check_write};
 use rand_core::{Rng, SeedableRng};
 
-use crate::script::Chance;
+use super::script::Chance;
 
 /// Flash of words of `WORD` bytes, of which `READ` are read at once, and of pages of `PAGE`. Clones
 /// are the same chip.

@@ -1,5 +1,4 @@
 //! The seeded random generator of the core's tests, the rules and the test firmware.
-#![allow(dead_code, reason = "no suite uses all of it")]
 
 use core::convert::Infallible;
 
@@ -28,6 +27,16 @@ impl Random {
     /// A number in `0..end`.
     pub const fn below(&mut self, end: u64) -> u64 {
         (self.next() >> 8) % end
+    }
+
+    /// A length or an index in `0..end`.
+    pub fn size_below(&mut self, end: u64) -> usize {
+        usize::try_from(self.below(end)).unwrap_or(usize::MAX)
+    }
+
+    /// Any byte.
+    pub const fn byte(&mut self) -> u8 {
+        self.below(256).to_le_bytes()[0]
     }
 
     /// Returns true with this probability, in percent.

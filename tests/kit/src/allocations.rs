@@ -10,10 +10,8 @@ pub fn count() -> u64 {
     COUNT.get()
 }
 
-struct Counting;
-
-#[global_allocator]
-static COUNTING: Counting = Counting;
+/// A program that calls [`count`] must make this its `#[global_allocator]`.
+pub struct Counting;
 
 thread_local! {
     // It has a constant initializer and no destructor, so reading it never allocates.
@@ -54,7 +52,10 @@ unsafe impl GlobalAlloc for Counting {
 mod tests {
     use std::hint::black_box;
 
-    use super::count;
+    use super::{Counting, count};
+
+    #[global_allocator]
+    static COUNTING: Counting = Counting;
 
     #[test]
     fn what_allocates_is_counted_and_what_does_not_is_not() {
