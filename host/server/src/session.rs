@@ -3,7 +3,6 @@
 mod admin;
 mod epochs;
 mod following;
-mod inquiry;
 mod link;
 mod names;
 mod operation;
@@ -34,8 +33,8 @@ use crate::report::MemberList;
 use crate::text::token;
 use crate::transfer::LongClient;
 use following::Following;
-use inquiry::Inquiry;
 use link::{Link, PACE};
+use survey::Surveys;
 use udp::Udp;
 
 pub use epochs::InEpoch;
@@ -422,7 +421,7 @@ impl Session {
         limit: Duration,
         take: impl FnOnce(Outcome<'_>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        self.drive(limit, Inquiry::never(), take)
+        self.drive(limit, Surveys::never(), take)
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
 
-use coracle::wire::HEADER_BYTES;
+use coracle::wire::client_of;
 use coracle::{ClientEvent, Outcome, Ticks};
 use coracle_machines::store::{Command, Response};
 use coracle_server::HostClient;
@@ -117,7 +117,7 @@ impl Flow for Sessions {
         datagram: &[u8],
         wire: &Wire,
     ) -> io::Result<Option<usize>> {
-        let slot = client_of(datagram).and_then(|id| self.slots.get(&id).copied());
+        let slot = client_of(datagram).and_then(|id| self.slots.get(&id.0).copied());
         let Some((slot, session)) =
             slot.and_then(|slot| Some((slot, self.sessions.get_mut(slot)?)))
         else {
@@ -154,13 +154,6 @@ impl Session {
     }
 }
 
-/// The client id in a reply. That client verifies the reply.
-fn client_of(reply: &[u8]) -> Option<u64> {
-    let (_, route) = reply.split_at_checked(HEADER_BYTES)?;
-    let (_, client) = route.split_at_checked(16)?;
-    client.first_chunk().copied().map(u64::from_le_bytes)
-}
-
 /// A command of exactly `size` bytes.
 fn command(size: usize) -> io::Result<Vec<u8>> {
     let mut buffer = vec![0; usize::from(DATAGRAM_BYTES)];
@@ -183,11 +176,6 @@ const CHECKED_AT_ONCE: usize = 128;
 
 #[cfg(test)]
 mod tests {
-    use coracle::message::{Answer, Message, Reply};
-    use coracle::wire::{ClientRoute, Header, Route, encode};
-    use coracle::{ClientId, ClusterId, Epoch, NodeId};
-    use coracle_server::FastChecksum;
-
     use super::*;
 
     #[test]
@@ -198,16 +186,5 @@ mod tests {
             assert!(matches!(decode(&command), Some(Command::Set { key: b"key", .. })));
         }
         assert!(command(4).is_err());
-    }
-
-    #[test]
-    fn a_reply_names_its_client() {
-        let route = ClientRoute { cluster: ClusterId(1), epoch: Epoch(2), client: ClientId(3) };
-        let header = Header { number: 7, route: Route::Client(route) };
-        let reply = Message::Reply(Reply { echo: 5, from: NodeId(1), answer: Answer::Busy });
-        let mut buffer = [0; 1200];
-        let length = encode(&header, &reply, &FastChecksum, &mut buffer).unwrap();
-        assert_eq!(client_of(&buffer[..length]), Some(3));
-        assert_eq!(client_of(&buffer[..40]), None);
     }
 }

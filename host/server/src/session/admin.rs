@@ -8,7 +8,7 @@ use coracle::{
     Part, Term, TransferError,
 };
 
-use super::{Failure, Inquiry, STATUS_LIMIT, Session, ended, not_started};
+use super::{Failure, STATUS_LIMIT, Session, Surveys, ended, not_started};
 use crate::failure::Effect;
 use crate::failure::refusals::{change_error, found_error, may_follow_success, transfer_error};
 use crate::keys::keyring::Keyring;
@@ -331,9 +331,9 @@ impl Session {
         left: Duration,
     ) -> Result<Result<Done, Refused>, Failure> {
         self.client.for_new_operation().admin_in_term(None, admin, term).map_err(not_started)?;
-        let mut inquiry = Inquiry::new(self.now(), left, Duration::ZERO);
-        inquiry.vets_servers = admin != Admin::Members;
-        match (self.drive(left, inquiry, settled), &mut self.timeout) {
+        let mut surveys = Surveys::new(self.now(), left, Duration::ZERO);
+        surveys.vets_servers = admin != Admin::Members;
+        match (self.drive(left, surveys, settled), &mut self.timeout) {
             (Err(Failure::Unknown(_)), Some(timeout)) if admin == Admin::Members => {
                 Err(Failure::Refused(timeout.to_string()))
             }

@@ -9,15 +9,15 @@ use log::debug;
 
 use super::Session;
 use super::following::Following;
-use super::inquiry::Inquiry;
 use super::link::Received;
+use super::survey::Surveys;
 use crate::datagram::seal::FastChecksum;
 use crate::failure::{Effect, Failure, by_fate};
 use crate::inquiry::cause::{Cause, Timeout};
 
 /// The progress of the operation under way.
 struct Operation {
-    inquiry: Inquiry,
+    surveys: Surveys,
     /// The client's counters at the start.
     counters: ClientCounters,
     /// Whether any server answered.
@@ -32,9 +32,9 @@ struct Operation {
 }
 
 impl Operation {
-    const fn new(inquiry: Inquiry, counters: ClientCounters) -> Self {
+    const fn new(surveys: Surveys, counters: ClientCounters) -> Self {
         Self {
-            inquiry,
+            surveys,
             counters,
             has_heard: false,
             is_leaderless: false,
@@ -46,8 +46,8 @@ impl Operation {
 
     /// The latest status of each node. One lost answer must not make a node count as missing.
     fn statuses(&self) -> Vec<(SocketAddr, Status)> {
-        let mut all = self.inquiry.survey.statuses();
-        for (address, status) in &self.inquiry.earlier {
+        let mut all = self.surveys.round.statuses();
+        for (address, status) in &self.surveys.earlier {
             if all.iter().all(|(at, _)| at != address) && !self.refused.contains(address) {
                 all.push((*address, *status));
             }
@@ -56,7 +56,7 @@ impl Operation {
     }
 
     fn may_send_to(&self, to: SocketAddr, following: &Following) -> bool {
-        !self.inquiry.vets_servers
+        !self.surveys.vets_servers
             || following.is_given(to)
             || self.statuses().iter().any(|it| it.0 == to && !following.is_foreign(to, it.1.epoch))
     }
@@ -78,18 +78,18 @@ impl Session {
         limit: Duration,
         take: impl FnOnce(Outcome<'_>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        self.drive(limit, Inquiry::new(self.now(), limit, Duration::ZERO), take)
+        self.drive(limit, Surveys::new(self.now(), limit, Duration::ZERO), take)
     }
 
     /// Drives an operation until it ends or `limit` has passed.
     pub(super) fn drive<T>(
         &mut self,
         limit: Duration,
-        inquiry: Inquiry,
+        surveys: Surveys,
         take: impl FnOnce(Outcome<'_>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let (mut take, mut result) = (Some(take), None);
-        self.drive_with(limit, inquiry, &mut |outcome| {
+        self.drive_with(limit, surveys, &mut |outcome| {
             result = take.take().map(|take| take(outcome));
         })?;
         result.expect("an operation has one outcome")
@@ -99,13 +99,13 @@ impl Session {
     fn drive_with(
         &mut self,
         limit: Duration,
-        inquiry: Inquiry,
+        surveys: Surveys,
         take: &mut dyn FnMut(Outcome<'_>),
     ) -> Result<(), Failure> {
         let mut deadline = self.now().saturating_add(limit);
         (self.refused_since, self.timeout, self.refused_length) = (None, None, None);
         let counters = *self.client.counters();
-        let mut operation = Operation::new(inquiry, counters);
+        let mut operation = Operation::new(surveys, counters);
         loop {
             let now = self.pass_time();
             if self.is_in_another_epoch() {
@@ -113,26 +113,26 @@ impl Session {
             }
             if let Some((done, total)) = self.client.take_progress() {
                 deadline = now.saturating_add(limit);
-                operation.inquiry = Inquiry::new(now, limit, operation.inquiry.held);
+                operation.surveys = Surveys::new(now, limit, operation.surveys.held);
                 self.progress.iter_mut().for_each(|told| told(done, total));
             }
             let refusal = self.client.refusal();
             // A server may still hold the first request when a witness redirects its repetition.
             let ClientCounters { redirects, timeouts, .. } = *self.client.counters();
             let is_redirected = redirects != counters.redirects && timeouts == counters.timeouts;
-            self.inquire(&mut operation.inquiry, now, is_redirected);
+            self.survey(&mut operation.surveys, now, is_redirected);
             let is_refused = self.is_refused(now);
             match self.client.poll(&mut self.outgoing) {
                 Some(ClientEvent::Send { to, datagram })
                     if !operation.may_send_to(to, &self.following) =>
                 {
                     (self.asks, operation.withheld) = (Some(to), Some((to, datagram.to_vec())));
-                    operation.inquiry.expedite();
+                    operation.surveys.expedite();
                 }
                 Some(ClientEvent::Send { to, datagram }) => {
                     (self.asks, operation.withheld) = (Some(to), None);
                     self.link.send(to, datagram);
-                    let is_at_risk = operation.inquiry.is_held() && self.link.is_shaking_hands(to);
+                    let is_at_risk = operation.surveys.is_held() && self.link.is_shaking_hands(to);
                     operation.repeat =
                         is_at_risk.then(|| Repeat { to, datagram: datagram.to_vec(), due: None });
                 }
@@ -173,7 +173,7 @@ impl Session {
                 None if now >= deadline => return Err(self.give_up(operation, limit)),
                 None => {
                     self.send_withheld(&mut operation);
-                    let longest = (deadline - now).min(operation.inquiry.next_timeout(now));
+                    let longest = (deadline - now).min(operation.surveys.next_timeout(now));
                     let longest = longest.min(self.repeat(&mut operation.repeat, now));
                     self.receive(&mut operation, longest);
                 }
@@ -242,7 +242,7 @@ impl Session {
             sent,
             busy,
         };
-        self.settle(&mut operation.inquiry);
+        self.settle(&mut operation.surveys);
         self.asked = (sent, busy);
         let timeout = self.timeout.insert(timeout);
         match fate {
@@ -278,14 +278,14 @@ impl Session {
                 if self.following.is_foreign_reply(from, datagram) =>
             {
                 debug!("the node at {from} belongs to another cluster");
-                operation.inquiry.survey.receive(from, datagram);
+                operation.surveys.round.receive(from, datagram);
                 return;
             }
             Received::Datagram(from, datagram, at) => {
                 let redirects = self.client.counters().redirects;
                 match self.client.receive_after(at.since(self.clock), from, datagram) {
                     Ok(()) => (operation.has_heard, self.answered_at) = (true, Some(from)),
-                    Err(_) if operation.inquiry.survey.receive(from, datagram) => {}
+                    Err(_) if operation.surveys.round.receive(from, datagram) => {}
                     Err(error) => debug!("a datagram from {from} is of no use: {error:?}"),
                 }
                 if self.client.counters().redirects != redirects {
@@ -313,7 +313,7 @@ impl Session {
     fn passes_over(&mut self, operation: &mut Operation) -> bool {
         let mut turns = false;
         while let Some(address) = self.link.transport.next_refusal() {
-            operation.inquiry.survey.give_up(address);
+            operation.surveys.round.give_up(address);
             if !operation.refused.contains(&address) {
                 operation.refused.push(address);
             }

@@ -7,7 +7,7 @@ use log::warn;
 use serde::Serialize;
 
 use super::Session;
-use super::inquiry::Inquiry;
+use super::survey::Surveys;
 use crate::failure::{FORMED_ANEW, Failure, ended, is_not_understood, not_started, not_understood};
 use crate::limits::{DATAGRAM_BYTES, SHORT_BYTES};
 use crate::platform::ticks;
@@ -85,9 +85,9 @@ impl Session {
     ) -> Result<Option<T>, Failure> {
         loop {
             self.client.query(query).map_err(not_started)?;
-            let inquiry = Inquiry::new(self.now(), self.limits.read, self.held);
+            let surveys = Surveys::new(self.now(), self.limits.read, self.held);
             let mut is_too_long = None;
-            let answer = self.drive(self.limits.read, inquiry, |outcome| {
+            let answer = self.drive(self.limits.read, surveys, |outcome| {
                 if let Outcome::AnswerTooLong { bytes } = outcome {
                     // An older version reports the size of its buffer.
                     is_too_long =
