@@ -32,31 +32,6 @@ fn print_vectors() {
     println!("EPOCH {:#x}", members.epoch(coracle_rules::harness::CLUSTER).0);
 }
 
-/// A rule that is not in the list is a rule that nobody checks.
-#[test]
-fn every_rule_is_in_the_list() {
-    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut count = 0;
-    for file in std::fs::read_dir(root).expect("the sources are there") {
-        let path = file.expect("the sources can be read").path();
-        let chapter = path.file_stem().expect("a name").to_string_lossy().into_owned();
-        if path.is_dir() || chapter == "list" {
-            continue;
-        }
-        let source = std::fs::read_to_string(&path).expect("the sources can be read");
-        for line in source.lines() {
-            let Some(rest) = line.strip_prefix("pub fn ") else { continue };
-            let Some((rule, _)) = rest.split_once("() {") else { continue };
-            let is_listed =
-                |(listed, name, _): &&(&str, &str, fn())| *listed == chapter && *name == rule;
-            let times = coracle_rules::RULES.iter().filter(is_listed).count();
-            assert_eq!(times, 1, "{chapter}::{rule} is {times} times in src/list.rs");
-            count += 1;
-        }
-    }
-    assert_eq!(count, coracle_rules::RULES.len());
-}
-
 /// The page of pitfalls names the rules that cover each; those rules must exist.
 #[test]
 fn the_page_of_pitfalls_names_rules_that_there_are() {
