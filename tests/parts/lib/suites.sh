@@ -11,7 +11,7 @@ readonly GATE='/(processes|udp|protocol|since_[0-9a-f]+)-[0-9a-f]+ | core/flash$
 # Ends a suite that hangs. The tests that were still running have been named by then.
 readonly DEADLINE=(timeout --foreground --verbose 30m)
 # Gives each test a network namespace and a deadline.
-readonly ISOLATE=$PWD/tests/isolate
+readonly ISOLATE=$PWD/tests/tools/isolate
 # The programs of `cargo test`, the suites of the gate, and the other suites.
 readonly QUICK=$parts/quick.list GATE_SUITES=$parts/gate.list FULL_SUITES=$parts/full.list
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Applies the replacements of planted bugs. README.md describes their files; tests/planted calls this."""
+"""Applies the replacements of planted bugs. README.md describes their files; tests/tools/planted calls this."""
 
 import argparse
 import functools
