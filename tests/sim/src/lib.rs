@@ -2,7 +2,7 @@
 //!
 //! Runs the real core, with real datagrams, over networks, disks and clocks that fail as a seed
 //! dictates. A seed always gives the same run, bit for bit. The invariants listed in
-//! ARCHITECTURE.md are checked after every step of every node. Finally the faults stop, and the
+//! docs/design/invariants.md are checked after every step of every node. Finally the faults stop, and the
 //! cluster must recover. See `cargo sim --help`.
 
 #![forbid(unsafe_code)]
