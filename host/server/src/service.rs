@@ -5,6 +5,7 @@ mod builder;
 mod encoding;
 mod envelope;
 mod fingerprint;
+mod gate;
 mod handle;
 mod leadership;
 mod ledger;

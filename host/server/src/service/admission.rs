@@ -1,6 +1,6 @@
 //! A leader's decision on each command.
 //!
-//! While the members run different builds, a command waits until the gate (`member/gate.rs`) has
+//! While the members run different builds, a command waits until the gate (`gate.rs`) has
 //! asked them about it. A refusal goes through the log, so that it is final and its reason reaches
 //! the client: the command is then logged too, and every member skips it.
 

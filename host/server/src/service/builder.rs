@@ -9,7 +9,6 @@ use super::handle::ServiceHandle;
 use super::replica::Replica;
 use super::{Service, encoding};
 use crate::keys::keyring::Keyring;
-use crate::member::open_gate;
 use crate::server::Server;
 
 /// Builds a member of a [`Service`]. It needs an [`id`](Self::id), and either
@@ -38,7 +37,7 @@ impl<S: Service> Server<Replica<S>> {
             .trust_snapshots();
         server.settings.bad_snapshot = faults.snapshot;
         server.settings.stop = faults.stop;
-        server.application.checks.gate = Some(open_gate::<S>);
+        server.application.checks.gate = Some(super::gate::open::<S>);
         Builder { server }.compare_every(COMPARE_INTERVAL)
     }
 }
