@@ -124,9 +124,9 @@ impl<S: Service> Replica<S> {
         if let Some((_, why)) = self.ledger.refusal_of(shape, bytes) {
             return Ok(Reply::Refused(why.to_owned()));
         }
-        let command = self
-            .read("a command", bytes, || true)
-            .map_err(|why| format!("this build does not know a committed command: {why}"))?;
+        let command = self.read("a command", bytes, || true).map_err(|why| {
+            format!("this build does not know a committed command: {why}; {UPGRADE}")
+        })?;
         self.ledger.on_applied(shape, bytes);
         let response = self.state.apply(command);
         Ok(encoding::encode_response(&response).map_or_else(Reply::Unencodable, Reply::Applied))
@@ -326,7 +326,9 @@ const FIRST_FORMAT: &[u8; 8] = b"service\x01";
 /// Starts one with marks, or with refused commands.
 const SECOND_FORMAT: &[u8; 8] = b"service\x02";
 const SHARED: &str = "it has a `Mutex`, an `RwLock` or an atomic, which its clones may share";
-const REMEDY: &str = "run the version that wrote it, or list a field that is dropped on purpose in \
+const UPGRADE: &str = "the data is intact, so start the newer version again";
+const REMEDY: &str = "run the version that wrote it. A renamed field needs \
+    `#[serde(rename = \"OLD\")]`. To discard a field's data on purpose, list it in \
     `Service::RETIRED_FIELDS`";
 /// Further losses in data of version 0.1.0 are not logged.
 const WARNINGS: usize = 64;
