@@ -89,7 +89,9 @@ class Terminals:
         for language, place, block in BLOCK.findall(text):
             if language == "console":
                 for typed in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]:
-                    self._type(place, *PARTS.fullmatch(typed).groups())
+                    parts = PARTS.fullmatch(typed)
+                    assert parts, typed
+                    self._type(place, *parts.groups())
             else:
                 for machine in self.machines.values():
                     machine.write(place, block)
@@ -165,7 +167,8 @@ def debians(
         else:
             (built,) = (TARGET / "packages").glob(f"coracle_*_{kind.stdout.strip()}.deb")
             shutil.copy(built, files / "home/pi")
-        with machines(count, type("Debian", (Booted,), {"files": files})) as made:
+        debian: type[Booted] = type("Debian", (Booted,), {"files": files})
+        with machines(count, debian) as made:
             yield made
 
 
