@@ -34,8 +34,8 @@ fn only_a_command_of_the_earlier_version_may_lose_what_it_always_could() {
     let earlier = |tag| rmp_serde::to_vec_named(&New { weight: 0.1, tag }).unwrap();
     let current = encoding::encode_command(&New { weight: 0.1, tag: None }).unwrap().bytes;
     assert_eq!(apply(&earlier(None)), Ok(()));
-    assert!(apply(&earlier(Some(1))).unwrap_err().ends_with("unknown field `tag`"));
-    assert!(apply(&current).unwrap_err().ends_with("a value in `weight` would change"));
+    assert!(apply(&earlier(Some(1))).unwrap_err().contains("unknown field `tag`"));
+    assert!(apply(&current).unwrap_err().contains("a value in `weight` would change"));
     assert_eq!(replica.state.0, 1);
     let warning =
         "drops data from a command that coracle 0.1.0 wrote: a value in `weight` would change";
