@@ -54,7 +54,7 @@ enum Verb {
     /// command start in the order given, and stop in reverse. Put addresses first, so that open
     /// requests can finish during a stop. From then on only coracle starts the units. Repeating the
     /// command changes nothing; with other options it replaces the definition, after handing the
-    /// service over. Without any option, it activates a definition that is in services/NAME.toml.
+    /// service over.
     #[command(verbatim_doc_comment)]
     Add(Box<AddArguments>),
     /// Hand a service over, and delete its definition on this machine

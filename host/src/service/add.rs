@@ -24,8 +24,14 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
     let given = arguments.spec();
     let is_bare = given == Spec { definition: Definition::default(), ready_check: None };
     let spec = match &old {
-        // As after its file was copied from a backup or from another machine.
-        Some(old) if is_bare => old.clone(),
+        _ if arguments.existing && !is_bare => {
+            refuse("service", "--existing takes no other option".to_owned())
+        }
+        Some(old) if arguments.existing => old.clone(),
+        None if arguments.existing => {
+            let path = site.path();
+            return Err(Error::other(format!("there is no valid {}", path.display())));
+        }
         _ if given.definition.resources.is_empty() => refuse("service", NO_RESOURCE.to_owned()),
         _ => with_default_ttl(&site, given, old.as_ref())?,
     };

@@ -15,6 +15,9 @@ pub struct AddArguments {
     pub name: String,
     #[command(flatten)]
     resources: Resources,
+    /// Activate the definition in services/NAME.toml, as after copying it to this machine
+    #[arg(long)]
+    pub existing: bool,
     /// Interface for the addresses [default: the one in their subnet]
     #[arg(long, value_name = "NAME")]
     interface: Option<String>,

@@ -326,8 +326,9 @@ fn a_definition_that_is_wrong_or_writable_by_others_is_not_run() {
     let pair = Pair::alone("service-files");
     pair.done("a", &["add", "shop", "--check", "true", "--", "true"]);
     let (path, text) = (pair.path("a/services/shop.toml"), pair.read("a/services/shop.toml"));
-    pair.done("a", &["add", "shop"]);
-    pair.refused("a", &["add", "shop", "--restarts", "2"], "--unit");
+    pair.done("a", &["add", "shop", "--existing"]);
+    pair.refused("a", &["add", "shop", "--existing", "--restarts", "2"], "no other option");
+    pair.refused("a", &["add", "other", "--existing"], "there is no valid");
     assert_eq!(pair.read("a/services/shop.toml"), text);
     fs::write(&path, format!("prefered = \"a\"\n{text}")).unwrap();
     pair.refused(
