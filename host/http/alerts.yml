@@ -54,7 +54,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot be reached"
-          description: The process has ended, or its machine or network is gone. The others go on while they are more than half.
+          description: The process has ended, or its machine or network is gone. The cluster works as long as a majority is up.
       - alert: CoracleNodeStuck
         expr: coracle_node_answers == 0
         for: 1m

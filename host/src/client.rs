@@ -61,7 +61,7 @@ pub fn run(arguments: &ClientArguments) -> ExitCode {
             let token = if task.is_resumed() { client.session().token() } else { client.token() };
             if let Some(token) = token {
                 let servers = arguments.servers.repeated();
-                complain(format_args!("to go on with it: coracle client{servers} --retry {token}"));
+                complain(format_args!("to retry it: coracle client{servers} --retry {token}"));
             }
             status
         }

@@ -167,8 +167,8 @@ pub fn refusal(why: Refusal) -> String {
         Refusal::TooLarge => format!("the integer would exceed {} bits", LIMIT_BYTES * 8),
         Refusal::KeyTooLong => LineError::KeyTooLong { most: MAX_KEY_BYTES }.to_string(),
         Refusal::ValueTooLong => LineError::ValueTooLong { most: MAX_VALUE_BYTES }.to_string(),
-        Refusal::TooManyKeys => "there is no room for another key".to_owned(),
-        Refusal::OutOfSpace => "there is no room for the value".to_owned(),
+        Refusal::TooManyKeys => "the store has reached its key limit".to_owned(),
+        Refusal::OutOfSpace => "the store has reached its byte limit".to_owned(),
         other => format!("{other:?}"),
     }
 }

@@ -103,11 +103,8 @@ fn waits(node: &ArgMatches) -> bool {
 }
 
 fn number(name: &str, text: &str) -> Result<u32, String> {
-    let form = if name == ID {
-        "a number, such as 1"
-    } else {
-        "numbers with commas between them, such as 2,3"
-    };
+    let form =
+        if name == ID { "a number, such as 1" } else { "comma-separated numbers, such as 2,3" };
     text.trim()
         .parse()
         .map_err(|_| format!("{text:?} in {name} is not a number: it must be set to {form}"))

@@ -223,13 +223,13 @@ pub fn run(arguments: &KeyArguments) -> io::Result<()> {
                 if is_operator { coracle_http::operator_token } else { coracle_http::token };
             let token = derive(&first()?);
             let token =
-                token.ok_or_else(|| io::Error::other("no token can be made of this key"))?;
+                token.ok_or_else(|| io::Error::other("no token can be derived from this key"))?;
             os::protect_stdout()?;
             return print(&token);
         }
     };
-    let key =
-        key.ok_or_else(|| io::Error::other("the first key in the file may do less than that"))?;
+    let key = key
+        .ok_or_else(|| io::Error::other("the first key in the file has fewer rights than that"))?;
     os::protect_stdout()?;
     print(&line(&key))
 }

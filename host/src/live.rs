@@ -100,7 +100,7 @@ impl Backend for Node {
         let Some(there) = there else { return self.tap.close() };
         let id = self.id;
         if let Err(error) = self.tap.open(move |report| there.tell(id, report)) {
-            log::warn!("nobody sees the datagrams of this node: {error}");
+            log::warn!("this node's datagrams cannot be shown: {error}");
         }
     }
 }

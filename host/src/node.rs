@@ -61,8 +61,8 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
         let Opened { mut steps, faults, .. } = opened;
         if !arguments.is_durable() {
             warn!(
-                "this witness stores nothing: after a restart its vote is missing until the servers have taken \
-                 it in again; --data-dir stores it"
+                "this witness stores nothing: after a restart its vote is missing until the servers have admitted \
+                 it again; --data-dir stores it"
             );
         }
         return run_alone(arguments, &mut steps, faults);
@@ -163,7 +163,7 @@ fn open<M: ThreadMachine>(
     let faults = arguments.faults.of(&roster);
     if key::keys().is_none() && !roster.listen.ip().is_loopback() {
         warn!(
-            "datagrams are not sealed: whoever can send some to this node can change or end its cluster; \
+            "datagrams are not sealed: anyone who can reach this node can change or destroy its cluster; \
              see `coracle key --help`"
         );
     }
@@ -284,8 +284,8 @@ fn once_it_is_there<T>(
             taken => return taken,
         };
         let (what, longest) = match error.kind() {
-            ErrorKind::TimedOut => ("this node goes on asking", LONGEST_PAUSE),
-            _ => ("this node starts when its address is there", SHORTEST_PAUSE),
+            ErrorKind::TimedOut => ("this node keeps trying", LONGEST_PAUSE),
+            _ => ("this node starts once its address exists", SHORTEST_PAUSE),
         };
         if !std::mem::replace(&mut is_told, true) {
             warn!("{error}; {what}");
@@ -405,7 +405,7 @@ fn read_ahead(lines: &SyncSender<io::Result<Line>>, is_terminal: bool) -> Durati
     let is_script = !is_terminal && last.elapsed() < MOMENT;
     if is_script && is_empty {
         warn!(
-            "this node ends, since its standard input is empty: --no-console starts a node that reads \
+            "this node stops, since its standard input is empty: --no-console starts a node that reads \
              no commands"
         );
     }
@@ -427,7 +427,7 @@ fn ask(member: &Member, request: Request) -> Outcome {
         Request::Get => {
             match os::wait_for(member.begin_read(|it| value(&it.query(&Query::Integer)))) {
                 Ok(Some(value)) => Outcome::Value(value),
-                Ok(None) => Outcome::Unknown("the answer is to another question".to_owned()),
+                Ok(None) => Outcome::Unknown("the answer does not match the query".to_owned()),
                 Err(failure) => failed(failure),
             }
         }

@@ -131,8 +131,8 @@ impl Gateway {
         info!("{name} at {scheme}://{address}/{credential}");
         if !is_local && certificate.is_none() {
             warn!(
-                "{name} at {address} is not encrypted: others may read the token on its way; a certificate or a \
-                 proxy in front of it protects it"
+                "{name} at {address} is not encrypted: others can read the token in transit; use a certificate, \
+                 or a TLS proxy"
             );
         }
         let threads = Builder::new_multi_thread()

@@ -106,7 +106,7 @@ impl Effect {
             }
             Self::MayBeDone => "; it may have been done, or may still be",
             Self::MayBeFounded => {
-                "; it may have been done, or may still be: the epoch of the node tells"
+                "; it may have been done, or may still be: check the node's epoch"
             }
             Self::Repeated => {
                 "; the request was sent more than once, and an earlier copy may have done it"
@@ -205,4 +205,4 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 }
 
 /// The message for a change of epoch.
-pub const FORMED_ANEW: &str = "the cluster was formed anew and has lost some or all of its data";
+pub const FORMED_ANEW: &str = "the cluster was formed again and has lost some or all of its data";

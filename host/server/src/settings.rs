@@ -276,7 +276,7 @@ impl Settings {
                  nodes that do so too"
             ),
             (true, true, false) => info!(
-                "Node {id} has an empty directory: it is new, or it has lost what it had and joins again"
+                "Node {id} has an empty directory: it is new, or has lost its data and joins again"
             ),
             (true, false, true) => warn!(
                 "node {id} is in a cluster already, so the option for a first start is no longer needed; remove \

@@ -60,7 +60,7 @@ impl fmt::Display for ClientError {
             Self::Forgotten { from } => write!(
                 f,
                 "forgotten: the nodes remember changes from version {from} on; `coracle client list` \
-                 shows what there is now"
+                 shows the current keys"
             ),
             Self::LeaseLost(id) => {
                 write!(f, "lease {id} is lost: it has ended, or was not renewed in time")

@@ -112,7 +112,7 @@ fn value_of(what: &EventKind, version: u64) -> Result<Option<&[u8]>, ClientError
     let gone = || {
         ClientError::Gone(format!(
             "the value of version {version} was replaced before it could be read; `coracle client list` shows \
-             what there is now"
+             the current keys"
         ))
     };
     content.whole().map(Some).ok_or_else(gone)

@@ -161,11 +161,11 @@ impl Network {
             lines.push(format!("each datagram between nodes is lost with a probability of {loss}"));
         }
         if !duplicate.is_zero() {
-            let twice = "each datagram between nodes comes twice with a probability of";
+            let twice = "each datagram between nodes is duplicated with a probability of";
             lines.push(format!("{twice} {duplicate}"));
         }
         if !delay.is_zero() {
-            lines.push(format!("each datagram between nodes comes {delay} later"));
+            lines.push(format!("each datagram between nodes is delayed by {delay}"));
         }
         lines
     }

@@ -94,7 +94,7 @@ impl Claim {
         }
         let now = now();
         if claim.written > now || claim.until.saturating_sub(claim.written) > LONGEST {
-            return Err(unknown(&"its times cannot be right"));
+            return Err(unknown(&"its times are invalid"));
         }
         if claim.until <= now {
             return Err(Doubt::Over("it was not renewed in time"));

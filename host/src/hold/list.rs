@@ -29,7 +29,7 @@ fn text(line: &Line) -> String {
     let first = all.next().unwrap_or_default();
     let holder = match line.places.first() {
         Some(place) if line.is_open => format!("held by {first}, token {}", place.token),
-        _ => format!("not granted yet, as the cluster was formed anew; next is {first}"),
+        _ => format!("not granted yet, because the cluster is new; next is {first}"),
     };
     let waiting: Vec<String> = all.collect();
     if waiting.is_empty() {

@@ -140,7 +140,7 @@ impl<'a> Hold<'a> {
             has_terminal: fs::File::open("/dev/tty").is_ok(),
         };
         if reach == Reach::Command && !arguments.no_namespace && !arguments.command.is_empty() {
-            hold.say("no PID namespace can be had here: what the command starts may outlive it");
+            hold.say("no PID namespace is available: the command's children may outlive it");
         }
         let prepared = hold.directory.as_deref().map_or(Ok(()), claim::prepare);
         hold.check_claim(prepared);
@@ -198,7 +198,7 @@ impl<'a> Hold<'a> {
             _ => {
                 place.abandon();
                 let what = if status.is_some() { KILLED } else { UNCONFIRMED };
-                Err(End::Because(format!("{what}: the lock is free once its time is over"), LOST))
+                Err(End::Because(format!("{what}: the lock is free once it expires"), LOST))
             }
         }
     }
@@ -416,14 +416,14 @@ const fn lost(why: LossReason) -> &'static str {
     match why {
         LossReason::Silence => "no renewal was answered in time",
         LossReason::Ended => "the cluster has ended the lease",
-        LossReason::FormedAnew => "the cluster was formed anew, and knows nothing of it",
+        LossReason::FormedAnew => "the cluster was formed again, and has no record of the lock",
     }
 }
 
 const HUNG: &str = "the place was given up, because `hold` hung for longer than --ttl";
 const ORPHANS: &str = "the command has ended and left processes behind, which get SIGKILL; \
                        use --forking for a daemon that forks";
-const SURVIVORS: &str = "processes of the command still run in spite of SIGKILL; waiting for them";
+const SURVIVORS: &str = "processes of the command still run after SIGKILL; waiting for them";
 const USER_NAMESPACE: &str = "If it works without `hold`, the cause may be its user namespace, \
                               which hides file owners and capabilities: run `hold` as root with \
                               --user, or pass --no-namespace";

@@ -281,7 +281,7 @@ impl Properties {
         let commands = [self.get("ExecStart"), self.get("ExecStartPre")].join(" ");
         let mut programs = commands.split([' ', ';']).filter_map(|word| word.rsplit('/').next());
         if let Some(program) = programs.find(|program| DELEGATORS.contains(program)) {
-            return Some(format!("it runs {program}, whose work goes on outside the unit"));
+            return Some(format!("it runs {program}, whose work continues outside the unit"));
         }
         (self.get("Type") == "oneshot").then(|| "it is of Type=oneshot".to_owned())
     }

@@ -260,7 +260,7 @@ fn a_node_says_what_is_missing_and_does_not_start() {
         (vec!["--http", &tcp, "--http-token-file", "/none"], "/none: No such file"),
         (
             vec!["--http", &tcp, "--http-cert", path, "--http-key", path],
-            "cert.pem: it has no certificate in it",
+            "cert.pem: it contains no certificate",
         ),
         (vec!["--http", &tcp, "--http-cert", path], "--http-key <FILE>"),
         (

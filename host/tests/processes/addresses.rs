@@ -97,7 +97,7 @@ fn a_service_waits_for_the_name_that_it_advertises() {
     let listen = format!("0.0.0.0:{port}");
     let line = ["node", "--no-console", "--id=1", "--listen", &listen, "--advertise", &nowhere()];
     let mut service = Process::start(&line);
-    service.expect_error("; this node starts when its address is there");
+    service.expect_error("; this node starts once its address exists");
     assert!(service.is_running());
 }
 

@@ -103,7 +103,7 @@ fn a_service_waits_for_its_own_address_and_another_node_says_what_is_wrong() {
     let unknown = format!("{}:7000", "x".repeat(64));
     for own in [&unknown, "192.0.2.77:7000"] {
         let mut service = Process::start(&["node", "--no-console", "--id", "1", "--listen", own]);
-        service.expect_error("; this node starts when its address is there");
+        service.expect_error("; this node starts once its address exists");
         assert!(service.is_running());
         let mut node = Process::start(&["node", "--id", "1", "--listen", own]);
         assert_eq!(node.status().code(), Some(1), "{}", node.errors());

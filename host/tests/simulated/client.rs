@@ -252,7 +252,7 @@ fn an_unknown_outcome_comes_with_a_token_and_the_command_takes_effect_once() {
         let safe = "; it may still take effect; retrying in the same session is safe\n";
         let (why, rest) = ended.errors.split_once(safe).expect("what is known");
         assert!(why.starts_with("outcome unknown: no "), "{why}");
-        let hint = format!("to go on with it: coracle client --servers {server} --retry ");
+        let hint = format!("to retry it: coracle client --servers {server} --retry ");
         rest.strip_prefix(&hint).expect("a hint").trim_end().to_owned()
     };
     let first = token(&relay.client(&["add", "7"]));

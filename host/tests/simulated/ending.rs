@@ -63,7 +63,7 @@ fn a_service_that_is_to_join_asks_until_the_members_are_there() {
     let [first, second] = free_ports::<2>().map(|port| format!("127.0.0.1:{port}"));
     let line = ["node", "--no-console", "--id=2", "--listen", &second, "--join", &first];
     let service = Process::start(&[&line[..], &["--learner", "--log=info"]].concat());
-    service.expect_error("; this node goes on asking");
+    service.expect_error("; this node keeps trying");
     let _member = Process::start(&["node", "--no-console", "--id=1", "--listen", &first]);
     service.expect_error("Node 2 has caught up: it has everything up to index ");
 }

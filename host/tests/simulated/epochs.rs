@@ -21,11 +21,11 @@ fn a_full_restart_begins_empty_under_a_new_epoch_and_a_token_of_before_is_told_s
         assert_eq!((code, output.as_str()), (Some(3), ""), "{errors}");
         assert!(
             errors.starts_with(
-                "outcome unknown: the cluster was formed anew and has lost some or all of its data: "
+                "outcome unknown: the cluster was formed again and has lost some or all of its data: "
             ),
             "{errors}"
         );
-        assert!(!errors.contains("to go on with it"), "there is nothing to go on with: {errors}");
+        assert!(!errors.contains("to retry it"), "there is nothing to retry: {errors}");
     }
     assert_eq!(trio.done(&["get"]), "4", "it begins with what the nodes were started with");
     assert_eq!(trio.done(&["get", "A"]), "A is not set");
@@ -45,7 +45,7 @@ fn a_watch_ends_with_its_epoch_as_when_the_history_is_gone() {
 
     trio.kill_all();
     trio.start_all();
-    watch.expect_error("forgotten: the cluster was formed anew");
+    watch.expect_error("forgotten: the cluster was formed again");
     assert_eq!(watch.status().code(), Some(6));
 }
 

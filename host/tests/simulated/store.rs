@@ -142,7 +142,7 @@ fn a_full_store_takes_no_further_key_until_one_is_deleted() {
         trio.client(&["set", &format!("more/{number}"), "1"]).code == Some(1)
     }));
     trio.done(&["set", "a", "2"]);
-    let why = "refused: there is no room for another key; nothing happened\n";
+    let why = "refused: the store has reached its key limit; nothing happened\n";
     assert_eq!(trio.client(&["set", "d", "1"]).errors, why);
     for key in trio.done(&["list", "--keys"]).lines() {
         trio.done(&["del", key]);

@@ -72,9 +72,9 @@ fn a_witness_is_added_to_two_servers_and_replaced_when_it_is_lost() {
 #[test]
 fn a_witness_refuses_options_that_are_about_data() {
     for (option, why) in [
-        ("--log-bytes=1MiB", "--log-bytes does not go with --witness: a witness has no log"),
-        ("--store-keys=9", "--store-keys does not go with --witness: a witness holds no data"),
-        ("--copies=2", "--copies does not go with --witness: a witness never leads"),
+        ("--log-bytes=1MiB", "--log-bytes cannot be used with --witness: a witness has no log"),
+        ("--store-keys=9", "--store-keys cannot be used with --witness: a witness holds no data"),
+        ("--copies=2", "--copies cannot be used with --witness: a witness never leads"),
     ] {
         let ended = run(&["node", "--id=3", "--listen=127.0.0.1:0", "--witness", option]);
         assert_eq!((ended.code, ended.output.as_str()), (Some(2), ""), "{ended:?}");

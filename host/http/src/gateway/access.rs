@@ -285,9 +285,9 @@ fn check_mode(path: &std::path::Path, allow_readable: bool) -> io::Result<()> {
     let data = std::fs::metadata(path)?;
     let others = if data.is_file() { data.permissions().mode() & 0o007 } else { 0 };
     let why = if others & 0o002 != 0 {
-        "everybody on this machine may write it: protect it with `chmod 600`"
+        "every user on this machine can write it: protect it with `chmod 600`"
     } else if others != 0 && !allow_readable {
-        "everybody on this machine may read it: protect it with `chmod 600`, or pass \
+        "every user on this machine can read it: protect it with `chmod 600`, or pass \
          --allow-readable-secrets for a secret mounted into a container"
     } else {
         return Ok(());

@@ -62,7 +62,7 @@ impl Bodies {
         parts: Option<&Parts>,
     ) -> Result<(Bytes, Reservation), Problem> {
         let too_long = || {
-            let why = format!("a body has at most {limit} bytes");
+            let why = format!("the body exceeds {limit} bytes");
             Problem::new(StatusCode::PAYLOAD_TOO_LARGE, why)
         };
         let expected = body.size_hint().exact().map_or(Ok(limit), usize::try_from);
@@ -182,7 +182,7 @@ fn slow() -> Problem {
 fn full() -> Problem {
     Problem::new(
         StatusCode::SERVICE_UNAVAILABLE,
-        "too many long values are on their way to or from slow clients; nothing happened",
+        "too many long values are in transit to or from slow clients; nothing happened",
     )
 }
 

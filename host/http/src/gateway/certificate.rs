@@ -120,7 +120,7 @@ fn read(paths: &[PathBuf]) -> io::Result<Identity> {
             rustls::Error::InvalidCertificate(_) => {
                 (chain, format!("it is no certificate: {error}"))
             }
-            _ => (key, format!("it is no key that can be used: {error}")),
+            _ => (key, format!("the key cannot be used: {error}")),
         };
         named(path, &invalid(why))
     })?;
@@ -164,7 +164,7 @@ fn read_chain(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     let certificates = certificates.map_err(|error| invalid(format!("it is damaged: {error}")))?;
     if certificates.is_empty() {
-        let why = "it has no certificate in it: it must begin with -----BEGIN CERTIFICATE-----";
+        let why = "it contains no certificate: it must begin with -----BEGIN CERTIFICATE-----";
         return Err(invalid(why.to_owned()));
     }
     Ok(certificates)
@@ -180,7 +180,7 @@ fn read_key(path: &Path) -> io::Result<PrivateKeyDer<'static>> {
         let why = if is_locked {
             "it needs a passphrase: `openssl pkey -in OLD -out NEW` writes the key without one"
         } else {
-            "it has no private key in it: it must have a line such as -----BEGIN PRIVATE KEY-----"
+            "it contains no private key: it must have a line such as -----BEGIN PRIVATE KEY-----"
         };
         invalid(why.to_owned())
     })

@@ -163,4 +163,4 @@ const LINGER: Duration = Duration::from_secs(1);
 const BRIEF_LINGER: Duration = Duration::from_millis(20);
 const FULL: &str = "too many connections; nothing happened";
 const LATE: &str = "408 Request Timeout\r\n\n{\"error\":\"the request's head came too slowly\"}";
-const PLAIN: &str = "400 Bad Request\r\n\n{\"error\":\"this port speaks HTTPS: ask for https://\"}";
+const PLAIN: &str = "400 Bad Request\r\n\n{\"error\":\"this port speaks HTTPS: use https://\"}";

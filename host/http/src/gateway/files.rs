@@ -48,9 +48,9 @@ impl<T: Send + Sync> Reload for Watched<T> {
             match watch.reload(self.read) {
                 Some(Ok(value)) => {
                     *self.value.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(value);
-                    info!("read again, since it has changed: {}", watch.names());
+                    info!("reloaded after a change: {}", watch.names());
                 }
-                Some(Err(error)) => warn!("what was read before stays in use: {error}"),
+                Some(Err(error)) => warn!("the previous version stays in use: {error}"),
                 None => {}
             }
         }

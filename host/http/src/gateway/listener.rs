@@ -41,7 +41,7 @@ pub async fn accept(
             Err(error) if is_connection_error(error.kind()) => {}
             Err(error) => {
                 if !std::mem::replace(&mut is_failing, true) {
-                    warn!("HTTP takes no connection at the moment: {error}");
+                    warn!("HTTP cannot accept connections at the moment: {error}");
                 }
                 // File descriptors may have run out, and the node needs some too.
                 slots.evict_idle();

@@ -117,11 +117,11 @@ impl Stories {
         votes.sort_unstable();
         self.heard.remove(&leader);
         let why = match votes.as_slice() {
-            [] if is_first => "; it was elected before anybody watched".to_owned(),
+            [] if is_first => "; it was elected before the page was opened".to_owned(),
             [] => String::new(),
-            [one] => format!(": node {one} has voted for it, and it for itself"),
+            [one] => format!(": node {one} voted for it, besides its own vote"),
             several => {
-                format!(": nodes {} have voted for it, and it for itself", list(several))
+                format!(": nodes {} voted for it, besides its own vote", list(several))
             }
         };
         self.tell(at_us, Some(leader), format!("node {leader} leads in term {term}{why}"));
@@ -179,7 +179,7 @@ impl Stories {
                     "was restarted"
                 }
                 (Some(before), now) if before == now => continue,
-                (Some(Fate::Paused), Fate::Running) => "goes on",
+                (Some(Fate::Paused), Fate::Running) => "resumes",
                 (_, Fate::Running) => "runs again",
                 (_, Fate::Paused) => "is paused",
                 (_, Fate::Ended) => "has ended",
@@ -189,7 +189,7 @@ impl Stories {
         }
         let gone = |id: &NodeId| now.nodes.iter().all(|node| node.id != *id);
         for id in before.nodes.iter().map(|node| node.id).filter(gone) {
-            self.tell(at_us, Some(id), format!("node {id} is no longer there"));
+            self.tell(at_us, Some(id), format!("node {id} is gone"));
         }
         if before.groups != now.groups {
             let groups: Vec<String> = now.groups.iter().map(|group| list(group)).collect();
@@ -255,7 +255,7 @@ mod tests {
         pass(&mut stories, (1, 2), 0, (Kind::Append, 3));
         assert_eq!(
             texts(&mut stories),
-            ["node 1 leads in term 3; it was elected before anybody watched"]
+            ["node 1 leads in term 3; it was elected before the page was opened"]
         );
         for to in [1, 3] {
             pass(&mut stories, (2, to), 213_000, (Kind::PreVote, 4));
@@ -271,7 +271,7 @@ mod tests {
                 "node 2 has heard nothing from node 1 for 212 ms, and asks the others whether they would vote \
                  for it in term 4",
                 "node 2 stands for election in term 4",
-                "node 2 leads in term 4: node 3 has voted for it, and it for itself",
+                "node 2 leads in term 4: node 3 voted for it, besides its own vote",
             ]
         );
         assert!(stories.seen.is_empty() && stories.votes.is_empty());
@@ -321,12 +321,12 @@ mod tests {
                 "node 1 is paused",
                 "node 2 has ended",
                 "the network is cut: 1 | 2",
-                "node 1 goes on",
+                "node 1 resumes",
                 "node 2 runs again",
                 "node 3 is there",
                 "the network is whole again",
-                "node 2 is no longer there",
-                "node 3 is no longer there",
+                "node 2 is gone",
+                "node 3 is gone",
                 "node 1 was restarted",
             ]
         );

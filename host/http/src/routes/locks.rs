@@ -175,7 +175,7 @@ async fn until_held(waiter: &mut Waiter, wait: Duration) -> Grant {
                     "a new cluster grants no lock for another {seconds}s"
                 )));
             }
-            LockStatus::Left => return Err(unavailable("the cluster has formed anew".to_owned())),
+            LockStatus::Left => return Err(unavailable("the cluster was formed again".to_owned())),
             LockStatus::Coming | LockStatus::Waiting { .. } | LockStatus::Closed { .. }
                 if !is_over =>
             {

@@ -18,7 +18,7 @@ pub fn key(uri: &Uri) -> Result<Vec<u8>, Problem> {
 pub fn checked(key: Vec<u8>) -> Result<Vec<u8>, Problem> {
     if key.first() == Some(&0) {
         return Err(Problem::bad(
-            "keys that begin with a zero byte are coracle's own: choose another one",
+            "keys that begin with a zero byte are reserved: choose another key",
         ));
     }
     Ok(key)
@@ -47,7 +47,7 @@ impl Parameters {
         for part in parts {
             let (name, value) = part.split_once('=').unwrap_or((part, ""));
             if all.iter().any(|(known, _)| known == name) {
-                return Err(Problem::bad(format!("the parameter {name} is there twice")));
+                return Err(Problem::bad(format!("the parameter {name} is given twice")));
             }
             all.push((name.to_owned(), decode(&value.replace('+', " "))?));
         }
@@ -64,17 +64,17 @@ impl Parameters {
         match self.take(name) {
             None => Ok(false),
             Some(value) if value.is_empty() || value == b"true" => Ok(true),
-            Some(_) => Err(Problem::bad(format!("the parameter {name} has no value but true"))),
+            Some(_) => Err(Problem::bad(format!("the parameter {name} can only be true"))),
         }
     }
 
     pub fn number(&mut self, name: &str) -> Result<Option<u64>, Problem> {
-        let wrong = || Problem::bad(format!("the parameter {name} is a number"));
+        let wrong = || Problem::bad(format!("the parameter {name} must be a number"));
         self.take(name).map(|value| number(&value).ok_or_else(wrong)).transpose()
     }
 
     pub fn version(&mut self, name: &str) -> Result<Option<Version>, Problem> {
-        let wrong = || Problem::bad(format!("the parameter {name} is a number or a tag"));
+        let wrong = || Problem::bad(format!("the parameter {name} must be a number or a tag"));
         self.take(name).map(|value| version(&value).ok_or_else(wrong)).transpose()
     }
 
@@ -105,7 +105,7 @@ pub fn life(span: Option<Duration>, lease: Option<u64>) -> Result<Life, Problem>
         (None, None) => Ok(Life::Forever),
         (Some(span), None) => Ok(Life::Span(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))),
         (None, Some(id)) => Ok(Life::Lease(LeaseId(id))),
-        (Some(_), Some(_)) => Err(Problem::bad("a key ends by its ttl or with a lease, not both")),
+        (Some(_), Some(_)) => Err(Problem::bad("a key can have a ttl or a lease, not both")),
     }
 }
 
@@ -137,8 +137,9 @@ pub fn decode(text: &str) -> Result<Vec<u8>, Problem> {
         let digits = part.as_bytes().get(..2).filter(|two| two.iter().all(u8::is_ascii_hexdigit));
         let digits = digits.and_then(|two| str::from_utf8(two).ok());
         let byte = digits.and_then(|two| u8::from_str_radix(two, 16).ok());
-        let wrong =
-            || Problem::bad("a % stands before two hexadecimal digits; write %25 for itself");
+        let wrong = || {
+            Problem::bad("% must be followed by two hexadecimal digits; write %25 for a literal %")
+        };
         bytes.push(byte.ok_or_else(wrong)?);
         bytes.extend(&part.as_bytes()[2..]);
     }

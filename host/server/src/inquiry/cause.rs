@@ -266,6 +266,6 @@ impl fmt::Display for Timeout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.describe(f)?;
         let Some(at) = self.foreign else { return Ok(()) };
-        write!(f, "; the node at {at} belongs to another cluster, or to one that was formed anew")
+        write!(f, "; the node at {at} belongs to another cluster, or to one that was formed again")
     }
 }

@@ -152,7 +152,7 @@ impl Shared {
                 info!("{}: the keys are {} now", file.path.display(), names.join(", "));
                 self.set(keys);
             }
-            Err(error) => warn!("the keys stay as they were: {error}"),
+            Err(error) => warn!("the keys are unchanged: {error}"),
         }
         self.is_stale.store(is_stale, Ordering::Relaxed);
     }
@@ -186,7 +186,7 @@ fn check_is_private(path: &Path, allows_readable: bool) -> io::Result<()> {
     let data = fs::metadata(path)?;
     let forbidden = if allows_readable { 0o002 } else { 0o007 };
     if data.is_file() && data.permissions().mode() & forbidden != 0 {
-        let why = "everybody on this machine may use it: protect it with `chmod 600`";
+        let why = "every user on this machine can access it: protect it with `chmod 600`";
         return Err(Error::new(ErrorKind::PermissionDenied, why));
     }
     Ok(())

@@ -115,7 +115,7 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
         if version != self.version {
             self.version = version;
             if let Err(error) = self.envelope.replace_keys(&self.keyring.secrets()) {
-                warn!("the keys stay as they were: {error}");
+                warn!("the keys are unchanged: {error}");
             }
         }
     }

@@ -273,7 +273,7 @@ impl Contacts {
                 known.twin.note(now, self.silence);
                 if known.twin.take_report(known.heard, self.silence) {
                     warn!(
-                        "node {id} speaks from two addresses, {before} and {}: a second process has its id, such \
+                        "node {id} sends from two addresses, {before} and {}: a second process has its id, such \
                          as a cloned machine. Stop that one, or give it another id and an empty directory",
                         from.remote
                     );
@@ -343,7 +343,7 @@ impl Contacts {
                 all.iter().position(|it| Some(*it) == contact.address).map_or(0, |it| it + 1);
             let other = all.get(next).or(all.first()).copied();
             if let Some(other) = other.filter(|it| !is_first && Some(*it) != contact.address) {
-                debug!("node {} is looked for at {other} too", contact.id);
+                debug!("trying to reach node {} at {other} instead", contact.id);
                 contact.address = Some(other);
             }
         }
@@ -380,7 +380,7 @@ impl Contacts {
                 && id != self.id
                 && members.members.iter().any(|member| member.member.id == id)
             {
-                info!("Node {id} is looked for at {address}");
+                info!("Node {id} is now expected at {address}");
                 self.add(Contact::new(id, Some(address)));
             }
             return;
@@ -391,7 +391,7 @@ impl Contacts {
                 let is_new = contact.told.replace(address) != Some(address);
                 // The source of its datagrams takes precedence over what others report.
                 if is_new && contact.is_silent(now, silence) {
-                    info!("Node {id} is looked for at {address}");
+                    info!("Node {id} is now expected at {address}");
                     contact.address = Some(address);
                 }
             }

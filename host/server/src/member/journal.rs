@@ -222,8 +222,8 @@ impl Journal {
         if !self.full_told && now.since(since) >= FULL_FOR {
             self.full_told = true;
             warn!(
-                "Node {id} accepts no commands, or only small ones: its disk is full. It looks for room all \
-                 the time{HANDS_OVER}"
+                "Node {id} accepts no commands, or only small ones: its disk is full. It keeps checking for \
+                 free space{HANDS_OVER}"
             );
         }
     }
@@ -242,7 +242,7 @@ impl Journal {
             self.unwritten_told = span;
         } else if span < told {
             self.unwritten_told = Ticks(0);
-            warn!("Node {id} goes on: its disk has written again, after {}", seconds(told));
+            warn!("Node {id} continues: its disk finished a write after {}", seconds(told));
         }
     }
 
@@ -342,7 +342,7 @@ fn tell_condition<M: StateMachine>(node: &HostNode<M>, roster: &Roster, conditio
         };
         return error!(
             "Node {id} cannot find a majority, and keeps its data: other nodes came back without the storage \
-             that they had. Start these with their data directories again, and the cluster goes on: {names}{way_out}"
+             that they had. Start these with their data directories again, and the cluster resumes: {names}{way_out}"
         );
     }
     match condition {

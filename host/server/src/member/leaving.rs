@@ -102,7 +102,7 @@ impl Leaving {
                 match raft.leader().filter(|leader| *leader != id) {
                     Some(leader) => info!("Node {id} ends: node {leader} leads"),
                     None if now < ends_at => return false,
-                    None => warn!("Node {id} ends though no other node is known to lead yet"),
+                    None => warn!("Node {id} stops, although no new leader is known yet"),
                 }
             }
         }

@@ -126,7 +126,7 @@ fn stale_credentials(stale: StaleCredentials) -> Option<Warning> {
 fn no_room(Crowding { last, .. }: Crowding) -> Option<Warning> {
     let text = format!(
         "node {} has come back without its data, which makes it another member, and this leader has no room for \
-         one more: remove a member, or give all nodes room for one more than there are",
+         one more: remove a member, or raise the capacity of all nodes by one",
         last?.id
     );
     Some(Warning { kind: "no_room", r#for: None, text })

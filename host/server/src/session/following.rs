@@ -223,7 +223,7 @@ impl Session {
     fn use_servers(&mut self, servers: &[Server<SocketAddr>], next: Option<SocketAddr>) {
         for client in std::iter::once(&mut self.client).chain(&mut self.reader) {
             if let Err(error) = client.replace_servers(servers, next) {
-                warn!("the servers stay as they were: {error}");
+                warn!("the list of servers is unchanged: {error}");
             }
         }
         self.refusing.clear();

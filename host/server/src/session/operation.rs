@@ -286,7 +286,7 @@ impl Session {
                 match self.client.receive_after(at.since(self.clock), from, datagram) {
                     Ok(()) => (operation.has_heard, self.answered_at) = (true, Some(from)),
                     Err(_) if operation.surveys.round.receive(from, datagram) => {}
-                    Err(error) => debug!("a datagram from {from} is of no use: {error:?}"),
+                    Err(error) => debug!("a datagram from {from} was dropped: {error:?}"),
                 }
                 if self.client.counters().redirects != redirects {
                     operation.is_leaderless = names_no_leader(datagram);

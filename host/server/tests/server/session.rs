@@ -93,7 +93,7 @@ fn a_session_neither_reads_nor_writes_another_cluster_at_a_members_address() {
 
         // It is the same cluster, formed anew, once the given server has joined it.
         world.state().nodes.values_mut().for_each(|node| node.epoch = Epoch(8));
-        let is_told = read(&mut session).is_err_and(|it| it.why().contains("formed anew"));
+        let is_told = read(&mut session).is_err_and(|it| it.why().contains("formed again"));
         assert_eq!(is_told, was_in_use);
         read(&mut session).unwrap();
     }

@@ -45,7 +45,7 @@ pub fn accompany(
             Err(RecvTimeoutError::Disconnected) => break None,
             Ok(TaskEvent::Late | TaskEvent::Killed) => is_lost = true,
             Ok(TaskEvent::Orphans) => say("it has left processes behind, which get SIGKILL"),
-            Ok(TaskEvent::Survivors) => say("processes still run in spite of SIGKILL; waiting"),
+            Ok(TaskEvent::Survivors) => say("processes still run after SIGKILL; waiting"),
             // It has no hooks.
             Ok(TaskEvent::Failed | TaskEvent::Retrying | TaskEvent::Unclean)
             | Err(RecvTimeoutError::Timeout) => {}

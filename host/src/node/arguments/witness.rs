@@ -45,7 +45,7 @@ impl WitnessArguments {
     /// Refuses options that do not apply to a witness.
     pub fn check(&self) -> Result<(), String> {
         self.conflict.map_or(Ok(()), |(option, why)| {
-            Err(format!("{option} does not go with --witness: a witness {why}"))
+            Err(format!("{option} cannot be used with --witness: a witness {why}"))
         })
     }
 

@@ -299,10 +299,7 @@ impl Process {
 fn task(site: &Site, definition: &Definition, words: &[String]) -> io::Result<Task> {
     let reach = Reach::find()?;
     if reach == Reach::Command {
-        say(
-            &site.service,
-            "no PID namespace can be had here: what the command starts may outlive it",
-        );
+        say(&site.service, "no PID namespace is available: the command's children may outlive it");
     }
     Ok(Task {
         command: words.iter().map(OsString::from).collect(),

@@ -106,11 +106,11 @@ impl fmt::Display for StoreError {
                  version of the list"
             ),
             Self::FormedAnew => f.write_str(
-                "the cluster was formed anew and has lost some or all of its data: versions and leases from \
-                 before are void; read the keys again",
+                "the cluster was formed again and has lost some or all of its data: earlier versions and leases \
+                 are invalid; read the keys again",
             ),
             Self::OtherEpoch => f.write_str(
-                "the version is from another epoch: the cluster has been formed anew or recovered since; read \
+                "the version is from another epoch: the cluster has since been formed again or recovered; read \
                  the keys again",
             ),
             Self::LeaseOfLock => f.write_str(

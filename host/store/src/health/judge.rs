@@ -180,7 +180,7 @@ impl Observed {
                 } else if self.leader().is_some_and(is_foreign) {
                     "it runs another cluster: stop it, and start it with an empty directory and --join"
                 } else {
-                    "wait until a leader has taken it in again"
+                    "wait until a leader has admitted it again"
                 };
                 warn("member_lost_data", " has restarted without its data", remedy)
             } else {

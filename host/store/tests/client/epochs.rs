@@ -82,6 +82,6 @@ fn a_retry_token_of_an_earlier_epoch_neither_takes_effect_nor_gets_anothers_answ
     write_up_to(&mut cluster.client(), 20);
     let resumed = cluster.client().session().resume::<coracle_machines::store::Response>(&ticket);
     let why = resumed.unwrap_err().why();
-    assert!(why.contains("formed anew"), "{why}");
+    assert!(why.contains("formed again"), "{why}");
     assert_eq!(cluster.client().value("once"), Ok(None));
 }

@@ -79,7 +79,7 @@ fn a_node_whose_disk_hangs_takes_a_snapshot_answers_and_says_what_is_wrong() {
     let applied = nodes.status_of(2)["applied"].as_u64();
     assert!(applied > Some(60), "its state is that of the snapshot: {applied:?}");
     drop(hanging);
-    nodes[2].expect_error("Node 3 goes on: its disk has written again, after ");
+    nodes[2].expect_error("Node 3 continues: its disk finished a write after ");
     nodes.settle();
     assert!(eventually(|| !status().contains(slow)), "{}", status());
     // All of it is there again.

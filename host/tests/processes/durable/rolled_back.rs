@@ -46,7 +46,7 @@ fn clone_is_stopped(leader: usize) {
     let _clone = Process::start(&line);
     assert!(eventually(|| status(port).is_some_and(|it| it["role"] == "blank")));
     assert!(Path::new(folder.path()).join("rolled-back/state").exists());
-    nodes[0].expect_error("node 3 speaks from two addresses");
+    nodes[0].expect_error("node 3 sends from two addresses");
 
     // The original still counts, also in an election beside the clone.
     nodes.hand_to(0);

@@ -105,7 +105,7 @@ fn nodes_that_all_start_again_form_a_new_cluster_which_knows_nothing() {
     }
     answer(&mut cluster, "restart 3", "restarted node 3: it takes part; node ");
     // Each is told once: who reads, and who has a session.
-    let anew = "the cluster was formed anew and has lost some or all of its data";
+    let anew = "the cluster was formed again and has lost some or all of its data";
     cluster.send("get");
     cluster.expect_error(&format!("refused: {anew}; "));
     answer(&mut cluster, "get", "0");
@@ -175,10 +175,10 @@ fn a_network_that_loses_all_serves_nobody() {
 #[test]
 fn doubled_and_delayed_datagrams_have_each_command_take_effect_once() {
     let (mut cluster, _) = cluster(&[]);
-    answer(&mut cluster, "duplicate 50%", "each datagram between nodes comes twice with a ");
+    answer(&mut cluster, "duplicate 50%", "each datagram between nodes is duplicated with a ");
     cluster.send("delay 1ms..8ms");
-    cluster.expect("each datagram between nodes comes twice with a probability of 50%");
-    cluster.expect("each datagram between nodes comes 1ms..8ms later");
+    cluster.expect("each datagram between nodes is duplicated with a probability of 50%");
+    cluster.expect("each datagram between nodes is delayed by 1ms..8ms");
     let start = Instant::now();
     for _ in 0..20 {
         answer(&mut cluster, "add 1", "committed: add 1 ");

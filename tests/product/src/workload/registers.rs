@@ -93,7 +93,7 @@ pub(super) fn commit(
 fn is_final<T>(result: &Result<T, StoreError>) -> bool {
     let Err(StoreError::Failure(Failure::Unknown(why))) = result else { return false };
     let is_refused = why.contains("the request is longer than") && !why.contains("retrying");
-    is_refused || why.contains("was formed anew") || why.contains("no longer knows this session")
+    is_refused || why.contains("was formed again") || why.contains("no longer knows this session")
 }
 
 /// Reads a key, and returns the write that it saw.

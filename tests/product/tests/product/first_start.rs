@@ -28,7 +28,7 @@ fn two_of_three_start_and_the_third_takes_the_place_of_the_absent_one() {
 
         sim.configure(3, Spec::end_first_start);
         sim.start(3);
-        until_logged(sim, 3, "it is new, or it has lost what it had");
+        until_logged(sim, 3, "it is new, or has lost its data");
         until_voters(sim, &[1, 2, 3]);
         sim.kill(1);
         set(sim, "key", "second");

@@ -27,7 +27,7 @@ fn a_leader_whose_followers_end_too_does_not_wait_for_a_successor() {
         for id in others(leader).into_iter().chain([leader]) {
             sim.stop(id);
             assert_eq!(sim.exit(id), Some(Exit::Left));
-            assert!(!sim.log(id).contains("no other node is known to lead"));
+            assert!(!sim.log(id).contains("no new leader is known"));
         }
     });
 }

@@ -135,7 +135,7 @@ fn a_moved_member_is_found_although_its_id_answers_at_the_old_address() {
         displace(sim, 3);
         sim.start(3);
         sim.until("node 3 follows", || status(sim, 3).leader.is_some());
-        assert!(!sim.log(1).contains("speaks from two addresses"));
+        assert!(!sim.log(1).contains("sends from two addresses"));
     });
 }
 

@@ -29,7 +29,7 @@ fn a_member_without_its_directory_is_not_added_and_continues_with_it() {
         let [lost, _] = others(leader);
         sim.configure(lost, |spec| spec.has_disk = false);
         sim.start(lost);
-        until_logged(sim, leader, "came back without its storage, and is not taken in");
+        until_logged(sim, leader, "came back without its storage, and cannot replace");
         until_logged(sim, lost, "this node stores nothing, but other nodes of its cluster store");
         assert_eq!(role(sim, lost), RoleName::Blank);
         sim.configure(lost, |spec| spec.has_disk = true);

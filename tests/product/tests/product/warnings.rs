@@ -44,7 +44,7 @@ fn a_node_that_is_about_to_join_again_is_not_told_to_recover_anything() {
         sim.start(id);
         sim.until("it is ready", || status(sim, id).condition == Condition::Ready);
         let log = &sim.log(id)[before..];
-        assert!(log.contains("waits until the others take it in"), "{log}");
+        assert!(log.contains("waits until the others admit it"), "{log}");
         assert!(!log.contains("recover") && !log.contains("WARN "), "{log}");
     });
 }

@@ -89,7 +89,7 @@ fn a_server_that_needs_two_copies_takes_no_commands_alone() {
         set(sim, "key", "first");
         sim.kill(1);
         let leader = leader_with(sim, 1);
-        until_logged(sim, leader, "it takes no commands until another one is back");
+        until_logged(sim, leader, "it accepts no commands until another one is back");
         assert!(warns(sim, leader, "too_few_copies"));
         let mut client = sim.client(&[1, 2, 3]);
         client.change(&Change::new().set("key", "alone")).unwrap_err();

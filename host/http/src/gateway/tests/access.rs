@@ -212,5 +212,5 @@ fn a_readable_token_file_needs_the_option_and_a_writable_one_is_always_refused()
         assert!(open(mode, false).unwrap_err().contains("--allow-readable-secrets"));
         assert_eq!(open(mode, true), Ok(()));
     }
-    assert!(open(0o666, true).unwrap_err().contains("may write it"));
+    assert!(open(0o666, true).unwrap_err().contains("can write it"));
 }

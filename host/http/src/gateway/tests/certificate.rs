@@ -146,13 +146,14 @@ fn files_of_other_systems_are_understood_and_wrong_ones_named() {
     fs::write(chain, made().0).unwrap();
     files.fail("key.pem: it is not the key of the certificate in ");
     fs::write(chain, &good_key).unwrap();
-    files.fail("cert.pem: it has no certificate in it");
+    files.fail("cert.pem: it contains no certificate");
     fs::write(chain, &good_chain).unwrap();
     fs::write(key, &good_chain).unwrap();
-    files.fail("key.pem: it has no private key in it");
+    files.fail("key.pem: it contains no private key");
     fs::write(key, good_key.replace(" PRIVATE", " ENCRYPTED PRIVATE")).unwrap();
     files.fail("key.pem: it needs a passphrase");
-    for (bytes, refusal) in [(1 << 20, "it has no private key"), ((1 << 20) + 1, "limit of 1 MiB")]
+    for (bytes, refusal) in
+        [(1 << 20, "it contains no private key"), ((1 << 20) + 1, "limit of 1 MiB")]
     {
         fs::File::create(key).unwrap().set_len(bytes).unwrap();
         files.fail(refusal);
@@ -185,5 +186,5 @@ fn authorities_need_tls_and_a_usable_file() {
     let refusal = |settings: &_| crate::Gateway::check(settings).unwrap_err().to_string();
     assert!(refusal(&settings).ends_with("key.pem: client certificates need TLS"));
     settings.certificate = Some(files.certificate.clone());
-    assert!(refusal(&settings).contains("key.pem: it has no certificate in it"));
+    assert!(refusal(&settings).contains("key.pem: it contains no certificate"));
 }

@@ -92,7 +92,7 @@ fn write_log(page: &mut Page, status: &Status) {
     page.gauge("coracle_log_first_index", "The first entry in the log.", first);
     page.gauge("coracle_log_last_index", "The last entry in the log.", status.last.index);
     page.gauge("coracle_log_used_bytes", "Bytes of the log in use.", status.log_bytes);
-    page.gauge("coracle_log_capacity_bytes", "Bytes that the log has.", status.log_capacity);
+    page.gauge("coracle_log_capacity_bytes", "Capacity of the log in bytes.", status.log_capacity);
     let uncommitted = status.limits.uncommitted_bytes;
     let help = "Bytes of entries not known to be committed.";
     page.gauge("coracle_log_uncommitted_bytes", help, uncommitted);
@@ -107,7 +107,7 @@ fn write_limits(page: &mut Page, status: &Status) {
         ("pending_requests", "Requests of clients under way", limits.pending),
     ] {
         page.gauge(&format!("coracle_{name}"), &format!("{what}."), used);
-        let help = format!("{what}: the most that there is room for.");
+        let help = format!("{what}: the capacity.");
         page.gauge(&format!("coracle_{name}_limit"), &help, bound);
     }
 }
@@ -116,11 +116,15 @@ fn write_storage(page: &mut Page, status: &Status) {
     let Some(health) = status.health else { return };
     let (stored, full) = (u8::from(health.is_durable), u8::from(health.is_full));
     page.gauge("coracle_storage_durable", "Whether the node stores its state.", stored);
-    page.gauge("coracle_storage_full", "Whether there is no room for every command.", full);
+    page.gauge(
+        "coracle_storage_full",
+        "Whether the node refuses commands for lack of space.",
+        full,
+    );
     for (name, help, span) in [
-        ("storage_full", "For how long there has been no room.", health.full_for),
+        ("storage_full", "How long the node has been out of space.", health.full_for),
         ("storage_unwritten", "Age of the oldest write under way.", health.unwritten_for),
-        ("leaderless", "For how long no leader has been known.", health.leaderless_for),
+        ("leaderless", "How long no leader has been known.", health.leaderless_for),
     ] {
         page.gauge(&format!("coracle_{name}_seconds"), help, Seconds(span.0));
     }
@@ -164,7 +168,7 @@ fn write_peers(page: &mut Page, report: &Report) {
     let help = "Entries of the leader that a follower has not confirmed.";
     page.gauges(("coracle_follower_lag_entries", help), "peer", lags);
     let silences = followers.iter().map(|(id, progress)| (id, Seconds(progress.silent_for.0)));
-    let help = "For how long the leader has not heard a follower.";
+    let help = "Time since the leader last heard a follower.";
     page.gauges(("coracle_follower_silent_seconds", help), "peer", silences);
     let trips = followers.iter().filter_map(|(id, it)| Some((id, Seconds(it.round_trip?.0))));
     let help = "Smoothed round trip between the leader and a follower.";

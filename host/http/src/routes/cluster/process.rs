@@ -20,7 +20,7 @@ pub fn write(page: &mut Page) {
     }
     let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
     if let Some(most) = word(&limits, "Max open files").and_then(number) {
-        page.gauge("process_max_fds", "Most file descriptors that may be open.", most);
+        page.gauge("process_max_fds", "Maximum number of open file descriptors.", most);
     }
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
     // The preceding command name may contain spaces and brackets.

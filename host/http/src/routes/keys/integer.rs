@@ -37,8 +37,7 @@ pub async fn change(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Res
     let mut parameters = Parameters::of(&uri)?;
     let operands = ["add", "sub", "mul"].map(|verb| parameters.take(verb));
     parameters.end()?;
-    let form =
-        || Problem::bad("say what is to be done: ?add=N, ?sub=N or ?mul=N; nothing happened");
+    let form = || Problem::bad("name an operation: ?add=N, ?sub=N or ?mul=N; nothing happened");
     let read = |operand: &[u8]| {
         // In a query, a plus sign stands for a space.
         let integer = parse(str::from_utf8(operand).ok()?.trim_start())?;

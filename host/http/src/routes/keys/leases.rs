@@ -16,7 +16,7 @@ pub async fn grant(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Resp
     let mut parameters = Parameters::of(&uri)?;
     let span = parameters.span("ttl")?;
     parameters.end()?;
-    let span = span.ok_or_else(|| Problem::bad("say how long it lasts: ?ttl=10s"))?;
+    let span = span.ok_or_else(|| Problem::bad("a lease needs a duration, such as ?ttl=10s"))?;
     let LeaseId(id) = clients.grant(span).await?;
     Ok(object(StatusCode::OK, &json!({ "lease": id })))
 }
@@ -49,6 +49,6 @@ pub async fn revoke(
 }
 
 fn read(id: &str) -> Result<u64, Problem> {
-    let wrong = || Problem::bad("a lease is named by its number");
+    let wrong = || Problem::bad("a lease's id must be a number");
     number(id.as_bytes()).ok_or_else(wrong)
 }

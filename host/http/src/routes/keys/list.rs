@@ -49,7 +49,7 @@ pub async fn list(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Respo
     let with_values = !parameters.flag("keys")?;
     parameters.end()?;
     if limit == Some(0) {
-        return Err(Problem::bad("the parameter limit is 1 at least"));
+        return Err(Problem::bad("the parameter limit must be at least 1"));
     }
     let mut rest = Rest {
         clients,

@@ -86,7 +86,7 @@ fn read(text: &[u8]) -> Result<(Change, Vec<usize>), Problem> {
         let named = |problem: Problem| problem.at(place);
         match line.part().map_err(named)? {
             Part::Condition(..) if !change.operations.is_empty() => {
-                return Err(named(Problem::bad("conditions stand before what is done")));
+                return Err(named(Problem::bad("conditions must come before operations")));
             }
             Part::Condition(key, is) => {
                 change.conditions.push((key, is));
@@ -148,7 +148,7 @@ impl Line {
 
 fn key_of(key: Option<String>, hex: Option<String>) -> Result<Vec<u8>, Problem> {
     let key = checked(bytes("key", key, hex)?)?;
-    if key.is_empty() { Err(Problem::bad("a key has one byte at least")) } else { Ok(key) }
+    if key.is_empty() { Err(Problem::bad("a key must not be empty")) } else { Ok(key) }
 }
 
 /// Decodes a field that is given as either text or hexadecimal.
@@ -163,10 +163,10 @@ fn bytes(name: &str, text: Option<String>, hex: Option<String>) -> Result<Vec<u8
             };
             let bytes: Option<Vec<u8>> = digits.as_bytes().chunks(2).map(byte).collect();
             bytes.ok_or_else(|| {
-                Problem::bad(format!("{name}_hex has two hexadecimal digits a byte"))
+                Problem::bad(format!("{name}_hex must have two hexadecimal digits per byte"))
             })
         }
-        _ => Err(Problem::bad(format!("{name} is missing, or there is {name}_hex too"))),
+        _ => Err(Problem::bad(format!("give exactly one of {name} and {name}_hex"))),
     }
 }
 

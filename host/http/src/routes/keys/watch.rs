@@ -81,13 +81,13 @@ async fn start(
 ) -> Result<Body, Problem> {
     let (target, known) = parse(uri, headers)?;
     let permit = Arc::clone(&watches.permits).try_acquire_owned().map_err(|_| {
-        let why = format!("this node's {} watches are taken: ask another one", watches.limit);
+        let why = format!("this node's {} watches are all in use: try another node", watches.limit);
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, why)
     })?;
     let source = Source::open(&clients, target, permit).await.map_err(|error| match error {
         RequestError::Store(StoreError::FormedAnew, _) => Problem::new(
             StatusCode::GONE,
-            "the cluster has not got to that version, or was formed anew: list the keys, and \
+            "the cluster has not reached that version, or was formed again: list the keys, and \
              watch from there",
         ),
         RequestError::Store(error @ StoreError::OtherEpoch, _) => {

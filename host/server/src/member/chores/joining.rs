@@ -274,7 +274,7 @@ async fn ask_to_join(
             (was_unknown, refused_since) = (true, None);
             if now.since(started) >= ATTEMPT && !std::mem::replace(&mut has_warned, true) {
                 let why = refusal.map_or_else(|why| why.to_string(), change_error);
-                warn!("this node has not joined yet: {why}; it goes on asking");
+                warn!("this node has not joined yet: {why}; still trying");
             }
         }
         inquiries.sleep(RETRY_INTERVAL).await;

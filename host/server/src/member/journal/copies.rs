@@ -33,14 +33,14 @@ impl Copies {
         if gone < before {
             let rest = if gone == 0 { "all servers hold them" } else { "a server is back" };
             return warn!(
-                "Node {id} leads on: new commands have {} again, since {rest}",
+                "Node {id} still leads: new commands have {} again, since {rest}",
                 some(copies)
             );
         }
         let least = raft.status().witness.map_or(1, |witness| usize::from(witness.least_copies));
         let then = match copies < least {
             true => format!(
-                "it takes no commands until another one is back, since it is to have {least} copies"
+                "it accepts no commands until another one is back, since {least} copies are required"
             ),
             false => format!("from now on new commands have {}, until it is back", some(copies)),
         };

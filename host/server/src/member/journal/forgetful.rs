@@ -24,13 +24,13 @@ impl Forgetful {
             let name = roster.name(member.id);
             match raft.role() {
                 RoleName::Leader => warn!(
-                    "node {name} came back without its storage, and is not taken in, in the place of its \
-                     incarnation that stores its state: start it with its data directory again, or \
+                    "node {name} came back without its storage, and cannot replace its durable \
+                     incarnation: start it with its data directory again, or \
                      see `coracle member replace`"
                 ),
                 RoleName::Blank => warn!(
                     "node {name} came back without its storage, and no new cluster is formed with it: start \
-                     it with its data directory again; to begin an empty cluster, stop all nodes first"
+                     it with its data directory again; to start an empty cluster, stop all nodes first"
                 ),
                 // The message about their condition has the remedy.
                 RoleName::Follower | RoleName::PreCandidate | RoleName::Candidate => {}

@@ -125,8 +125,8 @@ const fn news(before: Option<Part>, now: Part) -> Option<&'static str> {
             Some("has caught up and is promoted: it is a voter")
         }
         (Some(Part::Learner), Part::Voter) => Some("is promoted: it is a voter"),
-        (Some(Part::Learner), Part::Recruit) => Some("is to be promoted when it has caught up"),
-        (Some(Part::Recruit), Part::Learner) => Some("is not to be promoted any more"),
+        (Some(Part::Learner), Part::Recruit) => Some("will be promoted once it has caught up"),
+        (Some(Part::Recruit), Part::Learner) => Some("will no longer be promoted"),
         (Some(Part::Voter | Part::Demoted), Part::Learner) => Some("is demoted: it is a learner"),
         // Unchanged, or in the middle of a joint configuration.
         (_, _) => None,

@@ -99,7 +99,7 @@ impl Outside {
         if raft.lacks_storage() {
             return warn!(
                 "this node stores nothing, but other nodes of its cluster store their state: if it did so \
-                 before, start it with its data directory again, since the cluster does not take it in \
+                 before, start it with its data directory again, since the cluster does not admit it \
                  without one"
             );
         }
@@ -125,7 +125,7 @@ impl Outside {
             warn!("{EXPECTED}");
         } else if now.since(since) < self.interval.times(JOINING_INTERVALS).max(JOINING_LEAST) {
             info!(
-                "Node {} waits until the others take it in, or form a cluster with it: all of them answer",
+                "Node {} waits until the others admit it, or form a cluster with it: all of them answer",
                 raft.member().id
             );
         } else {

@@ -35,7 +35,7 @@ impl Silence {
             let search = self.0.take().filter(|search| search.told.is_some());
             match search.map(|search| search.term == raft.term()) {
                 Some(true) => warn!(
-                    "Node {id} can serve again: node {leader} leads, as it did all the time. Was a link cut, or do the \
+                    "Node {id} can serve again: node {leader} has been the leader throughout. Was a link cut, or do the \
                      others have a longer --heartbeat or another --profile?"
                 ),
                 Some(false) => warn!("Node {id} can serve again: node {leader} leads"),

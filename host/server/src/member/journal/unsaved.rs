@@ -41,7 +41,7 @@ impl Unsaved {
             }
             warn!(
                 "Node {id} has no room on its disk for the next snapshot: it accepts no commands once its log is \
-                 full. It looks for room all the time{HANDS_OVER}"
+                 full. It keeps checking for free space{HANDS_OVER}"
             );
         }
     }

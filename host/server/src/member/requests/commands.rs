@@ -145,7 +145,7 @@ impl Commands {
             return self.idle.iter().any(|idle| idle.id() == client);
         };
         if let Err(error) = running.client.receive(from, datagram) {
-            log::debug!("a datagram from {from} is of no use: {error:?}");
+            log::debug!("a datagram from {from} was dropped: {error:?}");
         }
         if running.client.take_progress().is_some() {
             self.progress_at = self.now;

@@ -26,8 +26,8 @@ pub fn enlarge_buffers(socket: &UdpSocket) -> io::Result<()> {
     }
     let (arriving, leaving) = (socket_recv_buffer_size(socket)?, socket_send_buffer_size(socket)?);
     debug!(
-        "the system keeps up to {arriving} bytes that arrive and {leaving} that leave, with what it adds \
-         to them; {WANTED_BYTES} were asked for"
+        "socket buffers: {arriving} bytes to receive and {leaving} to send, including overhead; {WANTED_BYTES} \
+         were requested"
     );
     Ok(())
 }

@@ -130,7 +130,7 @@ impl Outgoing {
                 Err(error @ (Errno::EINVAL | Errno::EIO | Errno::EMSGSIZE | Errno::EOPNOTSUPP))
                     if self.cuts && self.runs.get(done).is_some_and(Run::has_several) =>
                 {
-                    debug!("datagrams leave one by one from now on: {error}");
+                    debug!("datagrams are sent one at a time from now on: {error}");
                     self.cuts = false;
                 }
                 Err(error) => {

@@ -211,7 +211,7 @@ fn a_session_is_told_once_that_its_cluster_was_formed_anew() {
     let _member = begin();
     let read = |answer: &[u8]| postcard::from_bytes::<u64>(answer).ok();
     let told = session.query(&Query::Now, read).unwrap_err();
-    assert!(told.to_string().contains("was formed anew"), "{told}");
+    assert!(told.to_string().contains("was formed again"), "{told}");
     assert_eq!(session.query(&Query::Now, read), Ok(1));
     assert_ne!(session.query_epoch(), before);
 }
