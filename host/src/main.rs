@@ -51,6 +51,7 @@ mod servers;
 mod service;
 mod setup;
 mod signals;
+// These tests are part of the program, because `cfg(test)` swaps `os` for the simulated system.
 #[cfg(test)]
 #[path = "../tests/simulated/mod.rs"]
 mod simulated;

@@ -11,6 +11,7 @@ use crate::support::board::Board;
 use crate::support::seeded::Random;
 use crate::support::sum::Sum;
 
+// The images' checksum is private, and these tests must forge it.
 #[path = "../../src/hash.rs"]
 #[allow(dead_code, reason = "the rest is for names")]
 mod hash;

@@ -1,6 +1,7 @@
 //! The congestion window of a snapshot transfer. As in TCP, it doubles every round trip until the
 //! first loss, is then halved, and grows by one per round trip after that.
 
+// The module is private, and these tests need `std`.
 #[path = "../../src/raft/pace.rs"]
 mod pace;
 

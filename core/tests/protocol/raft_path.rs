@@ -1,5 +1,6 @@
 //! Path MTU discovery, on paths that silently drop large datagrams.
 
+// The module is private, and these tests need `std`.
 #[path = "../../src/raft/path.rs"]
 mod path;
 

@@ -6,7 +6,6 @@ use coracle_server::Remote;
 use locks::{Change, Locks, MEMBERS, member};
 
 #[allow(dead_code, reason = "it has a main of its own")]
-#[path = "locks.rs"]
 mod locks;
 
 #[tokio::main(flavor = "current_thread")]

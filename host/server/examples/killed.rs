@@ -7,7 +7,6 @@ use std::time::Instant;
 use locks::{Change, member};
 
 #[allow(dead_code, reason = "it has a main of its own")]
-#[path = "locks.rs"]
 mod locks;
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -4,6 +4,7 @@ mod access;
 mod cluster;
 mod integer;
 mod keys;
+// Not a package: cargo gives the program's path only to the tests of its own package.
 #[path = "../kit/mod.rs"]
 mod kit;
 mod live;

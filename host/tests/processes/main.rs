@@ -18,6 +18,7 @@ mod health;
 mod hold;
 #[cfg(feature = "http")]
 mod http;
+// Not a package: cargo gives the program's path only to the tests of its own package.
 #[path = "../kit/mod.rs"]
 mod kit;
 mod leaving;

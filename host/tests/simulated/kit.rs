@@ -1,38 +1,35 @@
 //! The test kit of the suites with real processes, on the simulated system.
 #![allow(dead_code, reason = "no suite uses all of it")]
 
-#[path = "../kit/clients.rs"]
-mod clients;
-#[path = "../kit/cluster.rs"]
-mod cluster;
-#[path = "../kit/console.rs"]
-pub mod console;
-#[path = "../kit/durable.rs"]
-mod durable;
-#[path = "../kit/files.rs"]
-mod files;
-#[path = "../kit/machine.rs"]
-pub mod machine;
-#[path = "../kit/pages.rs"]
-pub mod pages;
-#[path = "../kit/process.rs"]
-mod process;
-#[path = "../kit/prompt.rs"]
-pub mod prompt;
-#[path = "../kit/witness.rs"]
-mod witness;
+// The same source, compiled against the simulated `os` and the functions below.
+#[path = "../kit"]
+mod shared {
+    use super::*;
+
+    pub mod clients;
+    pub mod cluster;
+    pub mod console;
+    pub mod durable;
+    pub mod files;
+    pub mod machine;
+    pub mod pages;
+    pub mod process;
+    pub mod prompt;
+    pub mod witness;
+}
 
 use std::cell::Cell;
 use std::time::Duration;
 
-pub use clients::*;
-pub use cluster::*;
 pub use coracle_server::address::loopback;
 pub use coracle_udp::waiting::PATIENCE;
-pub use durable::*;
-pub use files::*;
-pub use process::*;
-pub use witness::*;
+pub use shared::clients::*;
+pub use shared::cluster::*;
+pub use shared::durable::*;
+pub use shared::files::*;
+pub use shared::process::*;
+pub use shared::witness::*;
+pub use shared::{console, machine, pages, prompt};
 
 use crate::os::process::Command;
 pub use crate::os::process::{children as children_of, has_ended};

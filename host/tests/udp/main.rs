@@ -7,6 +7,7 @@ mod changes;
 mod chaos;
 mod flood;
 mod hold;
+// Not a package: cargo gives the program's path only to the tests of its own package.
 #[path = "../kit/mod.rs"]
 mod kit;
 mod loss;

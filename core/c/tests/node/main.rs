@@ -2,7 +2,6 @@
 
 #![allow(unsafe_code, reason = "these are functions for C")]
 
-#[path = "node/flash.rs"]
 mod flash;
 mod support;
 
@@ -258,7 +257,7 @@ fn a_small_buffer_loses_nothing() {
 #[test]
 #[cfg_attr(miri, ignore = "it takes minutes there, and nothing of it is unsafe")]
 fn the_header_has_every_error() {
-    let header = include_str!("../include/coracle.h");
+    let header = include_str!("../../include/coracle.h");
     let first = Error::ALL.iter().map(|error| (format!("{error:?}"), error.code()));
     let more = ExtendedError::ALL.iter().map(|error| (format!("{error:?}"), error.code()));
     for (error, code) in first.chain(more) {
