@@ -16,7 +16,7 @@ use crate::broker::BrokerArguments;
 use crate::certificates::CertificatesArguments;
 use crate::client::{ANYWHERE, ClientArguments, OF_SET};
 use crate::cluster::ClusterArguments;
-use crate::config_file::check::ConfigArguments;
+use crate::config_check::ConfigArguments;
 use crate::config_file::options;
 use crate::environment;
 use crate::health::HealthArguments;
@@ -26,7 +26,7 @@ use crate::hold::HoldArguments;
 use crate::holds::HoldsArguments;
 use crate::inspect::InspectArguments;
 use crate::is_leader::IsLeaderArguments;
-use crate::key::KeyArguments;
+use crate::key_command::KeyArguments;
 use crate::manual::{CompletionsArguments, ManualArguments};
 use crate::member::{MemberArguments, TransferArguments};
 use crate::node::NodeArguments;
@@ -524,6 +524,9 @@ pub fn refuse(subcommand: &str, why: String) -> ! {
     let error = command.error(ErrorKind::ValueValidation, why);
     exit(&error, error.exit_code())
 }
+
+/// The heading of the exercise's options.
+pub const HOMEWORK: &str = "raft-homework";
 
 const AFTER_HELP: &str = "\
 Exit status: 0 success; 1 failure; 2 wrong usage (for `client`: 1); 3 outcome unknown; 4 done, but

@@ -1,6 +1,5 @@
 //! `coracle.toml`: this machine's name, its key, its node's options, and the cluster's machines.
 
-pub mod check;
 pub mod options;
 mod parse;
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 mod queue;
 
+use std::borrow::Cow;
 use std::io::{self, Write};
 use std::panic;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -14,7 +15,6 @@ use log::LevelFilter;
 
 use crate::os::sync::OnceLock;
 use crate::os::{self, env};
-use crate::print::inert;
 use queue::Queue;
 
 /// Starts logging at `level` if given, otherwise as `RUST_LOG` says, otherwise at `usual`.
@@ -67,6 +67,22 @@ fn enqueue(line: String, limit: Option<Duration>) {
         // If standard error is closed, there is nowhere to report that.
         None => drop(os::stderr().write_all(line.as_bytes())),
     }
+}
+
+/// Escapes the control characters that a terminal would act on; newlines and tabs stay.
+///
+/// All messages pass through this, since paths, addresses and names in them come from outside. The
+/// escapes are JSON's, so a JSON document keeps its meaning.
+pub fn inert(text: &str) -> Cow<'_, str> {
+    let is_active = |letter: char| letter.is_control() && !['\n', '\t'].contains(&letter);
+    if !text.contains(is_active) {
+        return text.into();
+    }
+    let escape = |letter| match is_active(letter) {
+        true => format!("\\u{:04x}", u32::from(letter)),
+        false => letter.to_string(),
+    };
+    text.chars().map(escape).collect::<String>().into()
 }
 
 /// Waits briefly for the queue to drain, and returns whether it did.

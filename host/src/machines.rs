@@ -7,7 +7,7 @@ pub mod cache;
 use std::io;
 
 use coracle_server::MemberList;
-use coracle_server::address::place;
+use coracle_server::address::{normalize, place};
 use coracle_store::{Change, Client, Store, StoreError};
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +44,13 @@ pub fn check_name(name: &str) -> Result<(), String> {
              start with a letter or digit, and not digits alone"
         )
     })
+}
+
+/// Whether `listed` can be the address of a node that listens on `listen`.
+pub fn fits(listed: &str, listen: &str) -> bool {
+    let (Ok(listed), Ok(listen)) = (normalize(listed), normalize(listen)) else { return false };
+    let port = listen.trim_start_matches("0.0.0.0").trim_start_matches("[::]");
+    listed == listen || port.starts_with(':') && listed.ends_with(port)
 }
 
 /// The machines that have joined or are about to. Removed ones stay until their name or address is

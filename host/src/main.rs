@@ -12,12 +12,11 @@ mod client;
 mod cluster;
 mod commands;
 mod config;
+mod config_check;
 mod config_file;
 mod console;
 mod counters;
 mod environment;
-#[cfg(feature = "etcd")]
-mod etcd;
 mod faults;
 mod files;
 mod health;
@@ -28,6 +27,7 @@ mod http;
 mod inspect;
 mod is_leader;
 mod key;
+mod key_command;
 mod lines;
 #[cfg(feature = "http")]
 mod live;
@@ -143,7 +143,7 @@ fn run(action: Action) -> ExitCode {
             end(setup::join::run(&arguments))
         }
         Action::Invite => end(setup::invitation::run()),
-        Action::Config(arguments) => config_file::check::run(&arguments),
+        Action::Config(arguments) => config_check::run(&arguments),
         #[cfg(feature = "zeromq")]
         Action::ZeromqNode(arguments) => end(broker::run(&arguments)),
         Action::Client(arguments) => client::run(&arguments),
@@ -153,7 +153,7 @@ fn run(action: Action) -> ExitCode {
         #[cfg(all(target_os = "linux", feature = "service"))]
         Action::Service(arguments) => service::run(&arguments),
         Action::IsLeader(arguments) => is_leader::run(&arguments),
-        Action::Key(arguments) => end(key::run(&arguments)),
+        Action::Key(arguments) => end(key_command::run(&arguments)),
         #[cfg(feature = "http")]
         Action::Certificates(arguments) => end(certificates::run(&arguments)),
         Action::Inspect(arguments) => inspect::run(&arguments),

@@ -1,10 +1,13 @@
 //! `coracle node`: one member of a cluster, and its console.
 
 mod arguments;
+#[cfg(feature = "etcd")]
+mod etcd;
 #[cfg(feature = "http")]
 mod integer;
+mod members;
 
-pub use arguments::{HOMEWORK, NodeArguments, fits};
+pub use arguments::NodeArguments;
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
@@ -33,7 +36,6 @@ use crate::lines::{Line, in_utf8, read_line};
 #[cfg(feature = "http")]
 use crate::live;
 use crate::machine::machine;
-use crate::machines::cache;
 #[cfg(target_os = "linux")]
 use crate::notify::Notifier;
 use crate::os::sync::mpsc::{
@@ -83,7 +85,7 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
     let _gateway = opened.answer_http(arguments, Some(opened.steps.handle()))?;
     let Opened { mut steps, faults, roster, .. } = opened;
     #[cfg(feature = "etcd")]
-    let _etcd = crate::etcd::start(arguments, &steps, &roster, timing)?;
+    let _etcd = etcd::start(arguments, &steps, &roster, timing)?;
     if !arguments.is_durable() {
         // At a console that is most often meant.
         let level = if arguments.is_service() { Level::Warn } else { Level::Info };
@@ -201,7 +203,7 @@ fn open<M: ThreadMachine>(
     arguments.file.iter().flat_map(|file| file.tilde_warnings()).for_each(|it| warn!("{it}"));
     if let Some(file) = arguments.file.filter(|file| arguments.data_dir() == Some(&*file.data_dir))
     {
-        cache::follow(file, &steps.handle(), Duration::from_micros(timing.heartbeat.0))?;
+        members::follow(file, &steps.handle(), Duration::from_micros(timing.heartbeat.0))?;
     }
     Ok(Some(Opened {
         steps,

@@ -1,11 +1,10 @@
 //! Output of a command: answers on standard output, failures on standard error.
 
-use std::borrow::Cow;
 use std::fmt;
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 
-use crate::logging;
+use crate::logging::{self, inert};
 use crate::os;
 
 /// Prints a line and flushes it.
@@ -16,22 +15,6 @@ pub fn print(answer: &dyn fmt::Display) -> io::Result<()> {
     let mut output = os::stdout().lock();
     writeln!(output, "{}", inert(&answer.to_string()))?;
     output.flush()
-}
-
-/// Escapes the control characters that a terminal would act on; newlines and tabs stay.
-///
-/// All messages pass through this, since paths, addresses and names in them come from outside. The
-/// escapes are JSON's, so a JSON document keeps its meaning.
-pub fn inert(text: &str) -> Cow<'_, str> {
-    let is_active = |letter: char| letter.is_control() && !['\n', '\t'].contains(&letter);
-    if !text.contains(is_active) {
-        return text.into();
-    }
-    let escape = |letter| match is_active(letter) {
-        true => format!("\\u{:04x}", u32::from(letter)),
-        false => letter.to_string(),
-    };
-    text.chars().map(escape).collect::<String>().into()
 }
 
 /// Clears the terminal, and moves the cursor to the top.

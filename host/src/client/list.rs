@@ -10,8 +10,9 @@ use super::arguments::ListArguments;
 use super::error::ClientError;
 use super::progress;
 use crate::commands::printable;
+use crate::logging::inert;
 use crate::os;
-use crate::print::{complain, delivered, failed, inert};
+use crate::print::{complain, delivered, failed};
 
 /// Lists the keys that begin with a prefix, or one page of them.
 ///

@@ -13,8 +13,8 @@ use clap::{Arg, ArgAction, ArgMatches, Command, CommandFactory as _};
 use toml::Value;
 
 use super::ConfigFile;
-use crate::cli::Cli;
-use crate::node::{HOMEWORK, fits};
+use crate::cli::{Cli, HOMEWORK};
+use crate::machines::fits;
 use crate::toml_file::unknown_key;
 
 /// A key of `[node]`.

@@ -19,19 +19,20 @@ use coracle_server::limits::MAX_NODES;
 use coracle_server::{Roster, Server, ThreadMachine, Witness};
 use num_bigint::BigInt;
 
+use crate::cli::HOMEWORK;
 use crate::commands;
 use crate::config::{Config, parse_number};
 use crate::config_file::ConfigFile;
 use crate::faults::FaultArguments;
 #[cfg(feature = "http")]
 use crate::http::HttpArguments;
+use crate::machines::fits;
 use crate::timing::TimingArguments;
 #[cfg(feature = "http")]
 use integer::IntegerArguments;
 use joining::JoiningArguments;
 use limits::LimitArguments;
 use peers::Peers;
-pub use peers::fits;
 use storage::StorageArguments;
 use witness::WitnessArguments;
 
@@ -84,7 +85,7 @@ pub struct NodeArguments {
     /// etcd's API.
     #[cfg(feature = "etcd")]
     #[command(flatten, next_help_heading = "etcd's API")]
-    pub etcd: crate::etcd::EtcdArguments,
+    pub etcd: super::etcd::EtcdArguments,
     /// Capacities.
     #[command(flatten)]
     pub limits: LimitArguments,
@@ -316,9 +317,6 @@ fn parse_other_port(text: &str) -> Result<u16, &'static str> {
     }
     text.parse().ok().filter(|port| *port > 0).ok_or("a port is a number from 1 to 65535")
 }
-
-/// The heading of the exercise's options.
-pub const HOMEWORK: &str = "raft-homework";
 
 /// Leaves time to answer HTTP clients within five seconds.
 const HTTP_PATIENCE: Duration = Duration::from_secs(4);

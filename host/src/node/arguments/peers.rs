@@ -3,7 +3,6 @@
 use std::str::FromStr;
 
 use coracle::NodeId;
-use coracle_server::address::normalize;
 
 /// The nodes that one `--peer` names.
 #[derive(Clone, Debug)]
@@ -23,11 +22,4 @@ fn parse_peer(text: &str) -> Result<(NodeId, String), String> {
     let (id, address) = text.split_once('=').ok_or(form)?;
     let wrong = |_| format!("{id:?} is not an id: {form}, where ID is a number");
     Ok((NodeId(id.trim().parse().map_err(wrong)?), address.to_owned()))
-}
-
-/// Whether `listed` can be the address of a node that listens on `listen`.
-pub fn fits(listed: &str, listen: &str) -> bool {
-    let (Ok(listed), Ok(listen)) = (normalize(listed), normalize(listen)) else { return false };
-    let port = listen.trim_start_matches("0.0.0.0").trim_start_matches("[::]");
-    listed == listen || port.starts_with(':') && listed.ends_with(port)
 }

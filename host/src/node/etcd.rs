@@ -12,8 +12,8 @@ use coracle_server::Roster;
 use coracle_store::Store;
 use log::warn;
 
+use super::NodeArguments;
 use crate::http::{HttpArguments, LISTENERS, ending_with_the_node};
-use crate::node::NodeArguments;
 use crate::os;
 
 /// The address of etcd's API.

@@ -9,9 +9,10 @@ use clap::Args;
 use coracle::{Key, NodeId, Status};
 use coracle_server::Keyring;
 
-use super::{file, keys, line, missing, new, successor};
+use super::{missing, successor};
 use crate::config_file::adopted_names;
 use crate::files::{self, Owner, named};
+use crate::key::{self, file, keys, line, new};
 use crate::os::{self, Instant, IsTerminal, thread};
 use crate::print::{complain, print};
 use crate::servers::ServersArguments;
@@ -105,7 +106,7 @@ impl Step {
             return Ok(());
         }
         let servers = self.servers.look_up()?;
-        let members = super::session(&servers)?.members().map_err(|it| Error::other(it.why()))?;
+        let members = key::session(&servers)?.members().map_err(|it| Error::other(it.why()))?;
         let (session, begun) = (os::session(&servers, Some(&Keyring::new(ring)))?, Instant::now());
         let places = members
             .members

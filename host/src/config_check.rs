@@ -9,9 +9,9 @@ use clap::{Args, Parser as _, Subcommand};
 use coracle::Key;
 use coracle_server::address::listen_address;
 
-use super::options::node_words;
-use super::{ConfigFile, Machine};
 use crate::cli::{Action, Cli};
+use crate::config_file::options::node_words;
+use crate::config_file::{self, ConfigFile, Machine};
 use crate::machines::cache;
 use crate::print::{complain, failed, give};
 use crate::{files, key};
@@ -41,7 +41,7 @@ pub fn run(arguments: &ConfigArguments) -> ExitCode {
     let ConfigAction::Check { file } = &arguments.action;
     let file = match file {
         Some(path) => ConfigFile::read(path),
-        None => super::require().cloned(),
+        None => config_file::require().cloned(),
     };
     match file.and_then(|file| check(&file)) {
         Ok(summary) => give(&summary),
