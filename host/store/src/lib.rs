@@ -16,6 +16,8 @@ pub mod lock;
 mod machine;
 mod numbers;
 mod shared;
+#[doc(hidden)]
+pub mod watch_index;
 mod watches;
 
 pub use backup::{Backup, BackupError};

@@ -3,13 +3,14 @@
 //! The member's loop only clones references into a backlog. A watch that falls behind is dropped
 //! here, and catches up from the store's history.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use coracle::Epoch;
 use coracle_server::HostNode;
 use coracle_store::Store;
 use coracle_store::mvcc::{KeyRange, Revision, Update};
+use coracle_store::watch_index::WatchIndex;
 use tokio::sync::{Notify, watch};
 
 use crate::member::{EtcdApi, position};
@@ -24,15 +25,11 @@ pub struct Feed {
     index: Mutex<Index>,
 }
 
-/// Finds the subscriptions of a key, without visiting those that have another prefix.
 #[derive(Default)]
 struct Index {
     revision: u64,
-    count: usize,
-    /// By the prefix that all keys of their range share, and then by their address.
-    groups: HashMap<Vec<u8>, HashMap<usize, Arc<Subscription>>>,
-    /// The number of subscriptions for each length of that prefix.
-    lengths: BTreeMap<usize, usize>,
+    /// By the prefix that all keys of their range share.
+    subscriptions: WatchIndex<Subscription>,
 }
 
 pub struct Subscription {
@@ -132,7 +129,7 @@ async fn dispatch(
         let mut index = lock(&feed.index);
         taken.revisions.into_iter().for_each(|revision| index.deliver(revision));
         if taken.has_gap {
-            let all: Vec<_> = index.groups.values().flat_map(HashMap::values).cloned().collect();
+            let all: Vec<_> = index.subscriptions.all().cloned().collect();
             let missed = index.revision + 1;
             all.into_iter().for_each(|subscription| index.drop_at(subscription, missed));
         }
@@ -144,11 +141,8 @@ async fn dispatch(
 impl Feed {
     /// Returns the last revision that the subscription will not get.
     pub fn subscribe(&self, subscription: &Arc<Subscription>) -> u64 {
-        let (mut index, prefix) = (lock(&self.index), shared_prefix(&subscription.range));
-        index.count += 1;
-        *index.lengths.entry(prefix.len()).or_default() += 1;
-        let group = index.groups.entry(prefix.to_vec()).or_default();
-        group.insert(Arc::as_ptr(subscription).addr(), Arc::clone(subscription));
+        let mut index = lock(&self.index);
+        index.subscriptions.insert(shared_prefix(&subscription.range), true, subscription);
         index.revision
     }
 
@@ -157,7 +151,7 @@ impl Feed {
     }
 
     pub fn subscriptions(&self) -> usize {
-        lock(&self.index).count
+        lock(&self.index).subscriptions.count()
     }
 
     /// The revision up to which a stream has everything, unless deliveries are waiting.
@@ -175,11 +169,11 @@ impl Index {
     fn deliver(&mut self, Revision { number, updates, .. }: Revision) {
         let mut matches = BTreeMap::<_, (Arc<Subscription>, Vec<_>)>::new();
         for update in updates.into_iter().map(Arc::new) {
-            let key = &update.key;
-            let prefixes = self.lengths.range(..=key.len()).map(|(length, _)| &key[..*length]);
-            for (address, to) in prefixes.filter_map(|prefix| self.groups.get(prefix)).flatten() {
-                if to.from <= number && to.range.contains(key) {
-                    let entry = matches.entry(*address).or_insert_with(|| (to.clone(), Vec::new()));
+            for to in self.subscriptions.matching(&update.key) {
+                if to.from <= number && to.range.contains(&update.key) {
+                    let entry = matches
+                        .entry(Arc::as_ptr(to).addr())
+                        .or_insert_with(|| (to.clone(), Vec::new()));
                     entry.1.push(Arc::clone(&update));
                 }
             }
@@ -200,17 +194,7 @@ impl Index {
     }
 
     fn remove(&mut self, subscription: &Arc<Subscription>) {
-        let prefix = shared_prefix(&subscription.range);
-        let Some(group) = self.groups.get_mut(prefix) else { return };
-        if group.remove(&Arc::as_ptr(subscription).addr()).is_none() {
-            return;
-        }
-        if group.is_empty() {
-            self.groups.remove(prefix);
-        }
-        self.count -= 1;
-        self.lengths.entry(prefix.len()).and_modify(|count| *count -= 1);
-        self.lengths.retain(|_, count| *count > 0);
+        self.subscriptions.remove(shared_prefix(&subscription.range), subscription);
     }
 }
 

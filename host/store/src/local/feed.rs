@@ -3,7 +3,7 @@
 //! The member's loop only signals this thread and clones references to changes. It never takes a
 //! watch's lock, so neither slow nor numerous watches can delay it.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -18,6 +18,7 @@ use super::backlog::{Backlog, Entry};
 use super::inbox::{Fetched, Inbox};
 use super::{LocalClient, lock};
 use crate::direct::Changes;
+use crate::watch_index::WatchIndex;
 use crate::{Store, StoreError};
 
 /// The watches of one epoch. Its thread exits soon after it is dropped.
@@ -48,14 +49,7 @@ pub(super) struct Subscription {
     inbox: Mutex<Inbox>,
 }
 
-/// Finds the subscriptions of a key, at a cost that does not depend on unrelated ones.
-#[derive(Debug, Default)]
-struct Index {
-    /// Grouped by key or prefix, and then identified by their address.
-    groups: HashMap<Arc<[u8]>, HashMap<usize, Arc<Subscription>>>,
-    /// The number of watched prefixes of each length.
-    prefix_lengths: BTreeMap<usize, usize>,
-}
+type Index = WatchIndex<Subscription>;
 
 impl Subscription {
     pub(super) const fn new(key: Arc<[u8]>, is_prefix: bool, inbox: Inbox) -> Self {
@@ -81,7 +75,7 @@ impl Feed {
             false => (None, Some(signals)),
         };
         let mut index = Index::default();
-        index.insert(first);
+        index.insert(&first.key, first.is_prefix, first);
         let backlog = Arc::new(Mutex::new(Backlog::new(version)));
         let feed = Arc::new(Self {
             epoch,
@@ -114,12 +108,16 @@ impl Feed {
 
     /// Adds a watch. Returns false if the feed has failed.
     pub(super) fn subscribe(&self, subscription: &Arc<Subscription>) -> bool {
-        lock(&self.index).as_mut().map(|index| index.insert(subscription)).is_some()
+        let Subscription { key, is_prefix, .. } = &**subscription;
+        lock(&self.index)
+            .as_mut()
+            .map(|index| index.insert(key, *is_prefix, subscription))
+            .is_some()
     }
 
     pub(super) fn unsubscribe(&self, subscription: &Arc<Subscription>) {
         if let Some(index) = &mut *lock(&self.index) {
-            index.remove(subscription);
+            index.remove(&subscription.key, subscription);
         }
     }
 
@@ -238,72 +236,9 @@ fn run(feed: &Weak<Feed>, member: &Handle<Store>, signals: &Receiver<()>) {
     }
 }
 
-impl Index {
-    fn insert(&mut self, watch: &Arc<Subscription>) {
-        let group = self.groups.entry(Arc::clone(&watch.key)).or_default();
-        group.insert(Arc::as_ptr(watch).addr(), Arc::clone(watch));
-        if watch.is_prefix {
-            *self.prefix_lengths.entry(watch.key.len()).or_default() += 1;
-        }
-    }
-
-    fn remove(&mut self, watch: &Arc<Subscription>) {
-        let Some(group) = self.groups.get_mut(&watch.key) else { return };
-        group.remove(&Arc::as_ptr(watch).addr());
-        if group.is_empty() {
-            self.groups.remove(&watch.key);
-        }
-        if watch.is_prefix
-            && let Some(count) = self.prefix_lengths.get_mut(&watch.key.len())
-        {
-            *count -= 1;
-            if *count == 0 {
-                self.prefix_lengths.remove(&watch.key.len());
-            }
-        }
-    }
-
-    fn matching<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a Arc<Subscription>> {
-        let group = |key: &[u8]| self.groups.get(key).into_iter().flat_map(HashMap::values);
-        let shorter = self.prefix_lengths.range(..key.len()).map(|(length, _)| &key[..*length]);
-        group(key).chain(shorter.flat_map(group).filter(|watch| watch.is_prefix))
-    }
-
-    fn all(&self) -> impl Iterator<Item = &Arc<Subscription>> {
-        self.groups.values().flat_map(HashMap::values)
-    }
-}
-
 /// These two bound the work that lagging watches add to one round of the member's loop.
 const FETCHES_PER_ROUND: usize = 64;
 const FETCHED_CHANGES: usize = 16;
 /// The interval between checks that the member still reaches a majority.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_SILENCE: Duration = Duration::from_secs(12);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_key_matches_its_own_watches_and_those_of_its_prefixes() {
-        let mut index = Index::default();
-        let watches = ["", "*", "a", "a*", "ab", "ab*", "abc*", "b*"].map(|name| {
-            let key = name.trim_end_matches('*').as_bytes().into();
-            (name, Arc::new(Subscription::new(key, name.ends_with('*'), Inbox::new(1))))
-        });
-        watches.iter().for_each(|(_, watch)| index.insert(watch));
-        let matching = |index: &Index, key: &str| -> Vec<&str> {
-            let name = |found| watches.iter().find(|(_, it)| Arc::ptr_eq(it, found)).unwrap().0;
-            let mut names: Vec<_> = index.matching(key.as_bytes()).map(name).collect();
-            names.sort_unstable();
-            names
-        };
-        assert_eq!(matching(&index, "ab"), ["*", "a*", "ab", "ab*"]);
-        assert_eq!(matching(&index, ""), ["", "*"]);
-        index.remove(&watches[7].1);
-        assert_eq!(matching(&index, "abcd"), ["*", "a*", "ab*", "abc*"]);
-        watches[..7].iter().for_each(|(_, watch)| index.remove(watch));
-        assert!(index.groups.is_empty() && index.prefix_lengths.is_empty());
-    }
-}
