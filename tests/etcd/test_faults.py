@@ -59,7 +59,7 @@ def work(server, history, stop):
 
 
 def follow(servers, state, seen, stop):
-    """Resumes a watch at any of these servers, and reads again only if it is told `compacted`."""
+    """Resumes a watch at any of these servers, and reads again only after `compacted`."""
     after = state.revision
     while state.value != "last" and not stop.is_set():
         server = random.choice(servers)

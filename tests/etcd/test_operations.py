@@ -145,7 +145,7 @@ def test_after_a_loss_a_lost_revision_cannot_be_read(loss):
 
 
 def test_after_a_loss_a_lease_cannot_be_renewed(loss):
-    # Its holder would otherwise go on believing that it has the key `lock`.
+    # Its holder would otherwise still believe that it has the key `lock`.
     server, _ = loss
     assert renew(server) == 0
     with pytest.raises(Refused, match="lease not found"):

@@ -63,7 +63,7 @@ class Booted(Machine):
         file.write_text(text)
 
     def logs(self) -> str:
-        """What the programs of coracle and systemd have said last."""
+        """The latest messages of coracle's programs and systemd."""
         said = ["--identifier=coracle", "--identifier=systemd", "--lines=30"]
         return self.run("journalctl", "--no-pager", *said).stdout
 
@@ -110,7 +110,7 @@ class Terminals:
         if expected.startswith(KEY_PROMPT):
             expected, is_question = expected.removeprefix(KEY_PROMPT), False
             command = f"echo {self.shown['key']} | {command}"
-        # What only looks may have to look again.
+        # A read-only command may need a retry.
         deadline = time.monotonic() + (30 if is_question else 0)
         while True:
             ran = self.run(place, f"{self.exported[place]}{command}")
@@ -194,5 +194,5 @@ PROMPT = "Invitation: <invitation>\n"
 KEY_PROMPT = "Key: <key>\n"
 # A block of code that names its machine or its file.
 BLOCK = re.compile(r"^```(\w+) (\S+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-# A command, which goes on to the end of what it reads, and what it prints.
+# A command, which continues to the end of its input, and its output.
 PARTS = re.compile(r"([^\n]*<<END\n.*?\nEND\n|[^\n]*\n)(.*)", re.DOTALL)

@@ -31,7 +31,7 @@ class Machine:
         peer = ["peer", "name", f"m{place}", "netns", self._switch]
         _ip("link", "add", "eth0", "netns", self.network, "type", "veth", *peer)
         _ip("-n", self._switch, "link", "set", f"m{place}", "master", "switch", "up")
-        # What a kernel says by itself over IPv6 is none of a program's traffic.
+        # The kernel's own IPv6 traffic does not count as a program's.
         off = "net.ipv6.conf.all.disable_ipv6=1"
         _run("ip", "netns", "exec", self.network, "sysctl", "--quiet", "--write", off)
         _ip("-n", self.network, "link", "set", "lo", "up")
@@ -49,7 +49,7 @@ class Machine:
         until(self.is_up, "machine that has started", 30)
 
     def first_process(self) -> list[str]:
-        """What starts the first process and waits for its end."""
+        """The command that starts the first process and waits for it."""
         upper, work, lib = (self.folder / name for name in ("etc", "work", "lib"))
         for own in (upper, work, lib):
             own.mkdir(exist_ok=True)
@@ -152,7 +152,7 @@ class Machine:
         _run("ip", "netns", "exec", self.network, "nft", "; ".join(rules))
 
     def hear(self) -> None:
-        """Loses nothing any more."""
+        """Stops dropping packets."""
         _run(
             "ip",
             "netns",
@@ -212,7 +212,7 @@ def memory(processes: Iterable[int]) -> int:
             elif words[0] == "Rss:":
                 mapped[file] += int(words[1])
             elif words[0] == "Anonymous:" and file:
-                # What a process has written to is no longer the file's.
+                # Modified pages no longer belong to the file.
                 mapped[file] -= int(words[1])
                 own += int(words[1])
         own += mapped.pop("", 0)
@@ -241,5 +241,5 @@ def _run(*command: str) -> str:
     return ran.stdout
 
 
-# What makes a machine, and the service that tests have running in it.
+# The code that sets up a machine, and the service that tests run in it.
 OURS = {"nsenter", "sleep", "unshare"}

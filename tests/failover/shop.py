@@ -103,7 +103,7 @@ class Shop:
         return [self.unit] * self.has_unit(server) + self.addresses(server)
 
     def judge(self) -> None:
-        """Looks at one server, the other, and the first again: a handover is no overlap."""
+        """Checks one server, the other, and the first again, so a handover is not an overlap."""
         first, second = self.servers
         while not self.is_over.wait(0.01):
             self.samples += 1

@@ -21,10 +21,10 @@ def build_coracle() -> None:
 
 
 class System:
-    """Starts a system's nodes, and has machines stand in line for the service."""
+    """Starts a system's nodes, and queues the machines for the service."""
 
     count = 3
-    # What the command of the program that watches over the service says.
+    # The command line of the program that supervises the service.
     watcher = ""
 
     def __init__(self, made: list[Machine]) -> None:
@@ -34,7 +34,7 @@ class System:
         """Starts what each machine runs, whether it wants the service or not."""
 
     def stand(self, machine: Machine) -> None:
-        """Has the machine run the service when it is its turn."""
+        """Queues the machine to run the service."""
         raise NotImplementedError
 
     def is_ready(self) -> bool:
@@ -42,7 +42,7 @@ class System:
         return True
 
     def lead(self, machine: Machine) -> None:
-        """Has this machine's node lead the others."""
+        """Makes this machine's node the leader."""
 
     def service(self, machine: Machine) -> list[str]:
         """The service notes when it was started, and runs until it is killed."""

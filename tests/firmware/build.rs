@@ -1,4 +1,4 @@
-//! Where the linker finds the memory's layout, and what else it is told.
+//! Passes the memory layout and other arguments to the linker.
 
 use std::{env, fs, path::PathBuf};
 

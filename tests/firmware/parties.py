@@ -70,13 +70,13 @@ class Party:
         raise NotImplementedError
 
     def status(self) -> dict[str, Any]:
-        """What it says of itself; nothing while it does not answer."""
+        """Its status, or nothing while it does not answer."""
         words = ("status", "--json", "--timeout", "500ms", "--servers", self.address)
         asked = self.cluster.run(*words)
         return json.loads(asked.stdout) if asked.returncode == 0 else {}
 
     def told(self) -> dict[str, Any]:
-        """The same, once it answers."""
+        """Waits for its status."""
         answers: list[dict[str, Any]] = []
 
         def answers_now() -> bool:
@@ -88,7 +88,7 @@ class Party:
 
 
 class Server(Party):
-    """A process of `coracle`, which loses datagrams when it is told to."""
+    """A `coracle` process that drops datagrams on request."""
 
     def command(self) -> list[str]:
         peers = [word for it in self.others() for word in ("--peer", f"{it.id}={it.address}")]
@@ -99,7 +99,7 @@ class Server(Party):
         return ("--controlled", "--data-dir", str(self.cluster.folder / str(self.id)))
 
     def order(self, line: str) -> None:
-        """Has it make or end faults, as host/src/faults/order.rs has them."""
+        """Starts or ends faults, in the syntax of host/src/faults/order.rs."""
         assert self.process.stdin is not None and self.process.stdout is not None
         self.process.stdin.write(f"{line}\n")
         self.process.stdin.flush()
@@ -116,7 +116,7 @@ class Board(Party):
     image = "networked-member"
     # Such as `-icount shift=10`, for one that takes a microsecond for each instruction.
     emulator: tuple[str, ...] = ()
-    # A member that is off, in the same network as the board: nobody has its address there.
+    # A member that is off, on the board's network, where its address is unused.
     missing: Party | None = None
 
     def __init__(self, cluster: "Cluster", number: int, port: int) -> None:
@@ -171,7 +171,7 @@ class Cluster:
         return [it for it in self.parties if not isinstance(it, Witness)]
 
     def run(self, *words: str) -> subprocess.CompletedProcess[str]:
-        """Runs `coracle`, which asks somebody, to its end."""
+        """Runs a client command of `coracle` to completion."""
         return subprocess.run(
             [str(PROGRAM), *words],
             env=self.environment,
@@ -182,7 +182,7 @@ class Cluster:
         )
 
     def seal(self) -> None:
-        """Makes a key, without which nobody is heard from now on."""
+        """Creates a key, which all later traffic needs."""
         made = self.run("key", "new").stdout
         file = self.folder / "key"
         file.touch(0o600)
@@ -194,7 +194,7 @@ class Cluster:
         return ",".join(it.address for it in self.parties)
 
     def ask(self, *words: str, of: Party | None = None) -> str:
-        """Has a client do something, within 20 s, and gives what it prints."""
+        """Runs a client command with a limit of 20 s, and returns its output."""
         servers = of.address if of else self.addresses()
         asked = self.run("client", "--timeout", "20s", "--servers", servers, *words)
         assert asked.returncode == 0, f"{words}: {asked.returncode}, {asked.stderr}"
@@ -206,7 +206,7 @@ class Cluster:
         return asked.returncode in (1, 3)
 
     def leader(self) -> Party:
-        """Who leads, by the word of a member that follows or leads."""
+        """The leader, as reported by a member that follows or leads."""
         found: list[Party] = []
 
         def is_there() -> bool:
@@ -221,7 +221,7 @@ class Cluster:
         return found[0]
 
     def lead(self, party: Party) -> None:
-        """Has this one lead."""
+        """Makes this member the leader."""
 
         def leads() -> bool:
             asked = self.run("transfer", "--to", str(party.id), "--servers", self.addresses())
@@ -251,7 +251,7 @@ class Cluster:
 
 
 def free_ports(count: int) -> list[int]:
-    """As many ports for UDP that nobody has now."""
+    """Returns this many free UDP ports."""
     with contextlib.ExitStack() as all_of_them:
         sockets = [
             all_of_them.enter_context(socket.socket(type=socket.SOCK_DGRAM)) for _ in range(count)

@@ -16,7 +16,7 @@ REGISTERS = re.compile(r"\{(.*)\}")
 IMMEDIATE = re.compile(r"#(-?\d+)")
 
 
-# What a panic of the program that measures does is not followed: it ends the program.
+# Panics of the measuring program are not followed, since they end it.
 ENDS = re.compile(r"^core::panicking::|_fail(ed)?$|rust_begin_unwind")
 
 

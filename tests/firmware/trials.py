@@ -32,7 +32,7 @@ def test_with_each(it: Callable[[type[Board]], None]) -> Callable[[type[Board]],
 def run(words: list[str]) -> None:
     """Runs those whose names have one of these words in them, or all, and ends the program."""
     chosen = {name: it for name, it in TESTS.items() if any(word in name for word in words or [""])}
-    # What runs is ended then, too.
+    # This also ends the running processes.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     signal.signal(signal.SIGALRM, too_late)
     failed = 0

@@ -17,7 +17,7 @@ const UNKNOWN: u32 = u32::MAX;
 const LISTING: u32 = u32::MAX - 1;
 static REACHED: [AtomicBool; 1 << 14] = [const { AtomicBool::new(false) }; 1 << 14];
 
-/// What is computed while compiling is never changed.
+/// Compile-time computations are never mutated.
 #[inline(always)]
 pub const fn is(mutant: u32) -> bool {
     std::intrinsics::const_eval_select((mutant,), never, is_on)

@@ -182,7 +182,7 @@ fn what_is_left_hangs_on_the_entries_and_not_on_where_they_lie() {
     let lengths = [40, 12, 30, 40, 8, 60, 4];
     let rooms = |moved: usize| {
         let mut log = small();
-        // Where the ring begins: entries that are gone again.
+        // Entries that were added and removed, to move the start of the ring.
         for _entry in 0..moved {
             put(&mut log, 1, 4).unwrap();
             log.compact(log.last().index);

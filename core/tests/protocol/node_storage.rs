@@ -152,7 +152,8 @@ fn start<S: Storage>(place: usize, others: &[NodeId], storage: S, wants: usize) 
     Node::new(raft, storage, Machine { sum: 0, wants })
 }
 
-/// Has node 1 send a snapshot to node 2, each with its fault. Also returns a node that has stopped.
+/// Makes node 1 send a snapshot to node 2, each with its fault. Also returns any node that has
+/// stopped.
 fn transfer(faults: [Fault; 2], wants: usize) -> (Cluster, Option<Stopped<Small<Shaky>>>) {
     let mut cluster = Cluster::new(1);
     cluster.nodes = [(0, faults[0], 8), (1, faults[1], wants), (2, Fault::None, 8)].map(

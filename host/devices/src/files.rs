@@ -1,6 +1,6 @@
-//! Files in memory. What was not synced may survive a crash or not, each write for itself, cut off
-//! at any byte; of unsynced names the first so many survive. A file takes room where something was
-//! written, and as long as it has a name or is open.
+//! In-memory files. In a crash, each unsynced write is independently kept, lost or truncated at any
+//! byte, and a prefix of the unsynced name changes survives. A file uses space only where it was
+//! written, and only while it has a name or is open.
 //!
 //! A sync that fails leaves on the disk what a crash would, and all is read as it was written. As
 //! on Linux no later sync writes it, but for the pages that are written to again.
@@ -30,7 +30,7 @@ struct World {
     names: BTreeMap<String, usize>,
     durable_names: BTreeMap<String, usize>,
     pending_names: Vec<Change>,
-    /// How many changes and syncs were asked for.
+    /// The number of changes and syncs requested.
     steps: u64,
     syncs: u64,
     dies_at: Option<u64>,
@@ -48,7 +48,7 @@ struct Contents {
     holes: BTreeSet<usize>,
     /// Pages that cannot be read before they are written again.
     bad: BTreeSet<usize>,
-    /// How many have it open.
+    /// The number of open handles.
     users: u32,
 }
 
@@ -83,7 +83,7 @@ impl Fake {
         world.contents.iter().all(|contents| contents.pending.iter().all(is_last_mark))
     }
 
-    /// Where the writes to a file begin that are not synced.
+    /// The offsets of a file's unsynced writes.
     pub fn unsynced_offsets(&self, name: &str) -> Vec<usize> {
         let world = self.world();
         let writes = world.contents[world.names[name]].pending.iter();
@@ -119,7 +119,7 @@ impl Fake {
         self.world().room = room;
     }
 
-    /// How many bytes they take.
+    /// The space that the files use, in bytes.
     pub fn used(&self) -> usize {
         self.world().used()
     }
@@ -131,7 +131,7 @@ impl Fake {
         Self(Arc::new(Mutex::new(world)))
     }
 
-    /// What the next process finds if only this one has died: what was not synced still is not.
+    /// The files after a process crash. Unsynced writes stay unsynced.
     pub fn after_kill(&self) -> Self {
         let next = self.copy();
         let mut world = next.world();
@@ -145,7 +145,7 @@ impl Fake {
         !self.world().pending_names.is_empty()
     }
 
-    /// What is there when the power is back.
+    /// The files after a power loss.
     pub fn after_crash(&self, chance: &mut impl Rng) -> Self {
         let kept = below(chance, self.world().pending_names.len() + 1);
         self.crash(|number| number < kept, chance)
@@ -169,7 +169,8 @@ impl Fake {
         Self(Arc::new(Mutex::new(survivor)))
     }
 
-    /// What is there if of each write that was not synced so many bytes survive, and no name.
+    /// The files after a power loss that keeps this many bytes of each unsynced write, and no
+    /// unsynced name.
     pub fn cut_off_at(&self, length: usize) -> Self {
         let world = self.world();
         let names = world.durable_names.clone();
@@ -201,7 +202,7 @@ impl Fake {
         world.contents[place].durable = durable;
     }
 
-    /// What a file has at this offset cannot be read before it is written again.
+    /// Makes this offset of a file unreadable until it is rewritten.
     pub fn spoil(&self, name: &str, offset: usize) {
         let mut world = self.world();
         let place = world.names[name];
@@ -249,12 +250,12 @@ impl Fake {
 }
 
 impl Contents {
-    /// How many bytes take room.
+    /// The number of allocated bytes.
     fn used(&self) -> usize {
         self.now.len() - self.holes.len() * PAGE
     }
 
-    /// How many more will if so many are written there.
+    /// The additional bytes that this write would allocate.
     fn more(&self, offset: usize, length: usize) -> usize {
         let filled = self.holes.range(pages(offset, length)).count();
         (offset + length).saturating_sub(self.now.len()) + filled * PAGE
@@ -493,13 +494,13 @@ fn put(into: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
     into[offset..offset + bytes.len()].copy_from_slice(bytes);
 }
 
-/// What the system writes at once: less than a real one does, as segments are smaller too.
+/// The unit of an atomic write. It is smaller than on a real system, because segments are too.
 const PAGE: usize = 512;
-/// The longest of what is written with zeros behind it.
+/// The longest data that is padded with zeros.
 const HEAD: usize = 128;
 
-/// Where a write of this length is cut off. Every second one is cut near its front, where the head of a record
-/// stands, and all of the hard state.
+/// Chooses where a write of this length is truncated. Half are cut near the front, which holds a
+/// record's header and the whole hard state.
 fn cut(chance: &mut impl Rng, length: usize) -> usize {
     let most = if chance.next_u64().is_multiple_of(2) { length } else { length.min(HEAD) };
     below(chance, most + 1)

@@ -16,7 +16,7 @@ use crate::queue::Micros;
 /// The maximum number of nodes in a run.
 pub const NODES: usize = 7;
 
-/// Where a datagram comes from or goes to.
+/// The source or destination of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Address {
     /// A node, by index.

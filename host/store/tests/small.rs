@@ -37,7 +37,7 @@ enum Step {
     Limit(u64, u64),
     /// The node becomes the leader.
     Lead,
-    /// The leader does what it has to do by itself, if there is anything.
+    /// Runs the leader's own pending command, if there is one.
     Errand,
     Renew(Pick),
     Restore,
@@ -282,7 +282,7 @@ impl Both {
         }
     }
 
-    /// What both leaders propose, as the log has it.
+    /// Both leaders' proposals, encoded as in the log.
     fn errand(&mut self) {
         if self.moment.level == 1 {
             return;
@@ -299,12 +299,12 @@ impl Both {
         }
     }
 
-    /// Each goes on from what the other one has written.
+    /// Each continues from the other's snapshot.
     fn restore(&mut self) {
         let (host, small) = (snapshot(&self.host), snapshot(&*self.small));
         self.host.restore(&mut &*small).unwrap();
         self.small.restore(&mut &*host).unwrap();
-        // Only nodes know the time behind a snapshot.
+        // After a snapshot, only nodes know the time.
         let moment = Moment { index: self.moment.index.next(), ..self.moment };
         if moment.level > 1 {
             self.host.advance(moment);
@@ -348,7 +348,7 @@ impl Both {
         }
     }
 
-    /// What the small one says of changes is true, though it remembers none.
+    /// The small store's answers about changes are correct, although it keeps no history.
     fn changes(&self) {
         let since = |version| {
             let from = Cursor { version, skip: 0 };
@@ -363,7 +363,7 @@ impl Both {
     }
 }
 
-/// What a leader proposes by itself: a limit, or the end of leases, which it may name in any order.
+/// A leader's own proposal: a limit, or the expiry of leases in any order.
 fn sorted(errand: &Command<'_>) -> (Option<Capacity>, Vec<LeaseId>) {
     match errand {
         Command::Limit(capacity) => (Some(*capacity), Vec::new()),

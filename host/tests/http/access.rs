@@ -1,4 +1,4 @@
-//! Who may ask, and what a client that is slow, stuck or hostile can do.
+//! Access control, and slow, stuck or hostile clients.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -126,7 +126,7 @@ fn latency(client: &mut Client) -> Duration {
     times[COMMANDS / 2]
 }
 
-/// What a process has in memory, in KiB; 0 where the system does not say.
+/// The resident memory of a process in KiB, or 0 if the system does not report it.
 fn memory(id: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{id}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
@@ -281,5 +281,5 @@ fn a_node_says_what_is_missing_and_does_not_start() {
 const REQUEST: &str = "GET /v1/kv/none HTTP/1.1\r\nhost: localhost\r\n\r\n";
 const CONNECTIONS: usize = 1000;
 const COMMANDS: usize = 101;
-/// How much more memory a node may need for them, in KiB.
+/// The additional memory that a node may use for them, in KiB.
 const MAX_GROWTH: u64 = 64 << 10;

@@ -1,4 +1,4 @@
-//! What those that watch over a cluster ask: health, metrics, status and members.
+//! The routes for monitoring: health, metrics, status and members.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Write};
@@ -23,7 +23,7 @@ fn probe(at: SocketAddr, path: &str) -> (u16, String) {
     (answer.status, answer.text().to_owned())
 }
 
-/// What the program prints as JSON.
+/// The program's JSON output.
 fn printed(words: &[&str], at: SocketAddr) -> Value {
     let output = Command::new(CORACLE).args(words).arg(at.to_string()).output().unwrap();
     serde_json::from_slice(&output.stdout).expect("JSON")
@@ -50,7 +50,7 @@ fn the_status_and_the_members_are_those_of_the_command_line() {
     let nodes = Cluster::of(3).with(STEADY).serve();
     for (web, udp) in nodes.web.iter().zip((0..3).map(|place| nodes.address(place))) {
         assert!(eventually(|| probe(*web, "/ready").0 == 200));
-        // The counters go on meanwhile.
+        // The counters keep rising in the meantime.
         let names =
             |object: &Value| object.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
         let (asked, status) =
@@ -62,7 +62,7 @@ fn the_status_and_the_members_are_those_of_the_command_line() {
     }
 }
 
-/// Has `promtool` look at this, which must be to its liking.
+/// Asserts that `promtool` accepts this.
 fn promtool(words: &[&str], input: &str) {
     let started = Command::new("promtool").args(words).stdin(Stdio::piped()).spawn();
     let mut promtool = match started {
@@ -197,7 +197,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
 }
 
-/// A node that takes datagrams and answers none, and how often somebody began to ask it.
+/// A node that receives datagrams but never answers, and the number of requests started.
 struct Stuck(UdpSocket, Arc<AtomicUsize>);
 
 impl Backend for Stuck {

@@ -47,7 +47,7 @@ fn post(at: SocketAddr, verb: &str, form: &str) -> Answer {
     ask(at, &format!("POST /{verb}"), &[kind], form.as_bytes())
 }
 
-/// What curl prints: the body, and the status behind it.
+/// The output of curl: the body, followed by the status.
 fn curl(words: &[&str]) -> String {
     let output = Command::new("curl").args(["-s", "-w", " %{http_code}"]).args(words).output();
     String::from_utf8(output.expect("curl is missing: install it").stdout).unwrap()

@@ -12,7 +12,7 @@ use crate::kit::{self, Cluster, Process, STEADY};
 use crate::web::{Answer, ask, get};
 pub use watching::Watcher;
 
-/// What `coracle client` prints, a value a line.
+/// The output of `coracle client`, one value per line.
 fn client(nodes: &Cluster, words: &[&str]) -> Vec<Value> {
     let printed = kit::client(&nodes.server(0), words).output;
     printed.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
@@ -62,7 +62,7 @@ fn a_key_is_set_read_and_deleted() {
     assert_eq!(read.header("x-content-type-options"), Some("nosniff"));
     assert_eq!(read.header("etag"), Some(set));
     let left: u64 = read.header("coracle-ttl-ms").unwrap().parse().unwrap();
-    // It lasts for its time at least.
+    // It lasts for at least its duration.
     assert!((3_000_000..3_700_000).contains(&left), "{left}");
     let known = ask(at, "GET /v1/kv/a/b", &[&format!("if-none-match: {set}")], b"");
     assert_eq!((known.status, known.body.len()), (304, 0));
@@ -163,7 +163,7 @@ fn a_change_depends_on_what_is_there() {
     assert_eq!(ask(at, "DELETE /v1/kv/owner?if-value=eve", &[], b"").status, 200);
 }
 
-/// Has operations done at once.
+/// Runs operations as one transaction.
 fn transact(nodes: &Cluster, lines: &Value) -> Answer {
     ask(nodes.web[0], "POST /v1/txn", &[], lines.to_string().as_bytes())
 }

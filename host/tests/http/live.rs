@@ -1,4 +1,4 @@
-//! What happens in a cluster, as it happens.
+//! The live stream of a cluster's events.
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Write};
@@ -77,7 +77,7 @@ impl Events {
         }
     }
 
-    /// Waits for a message behind the one before.
+    /// Waits for the next message.
     fn message(&mut self, mut is_it: impl FnMut(&Value) -> bool) -> Value {
         loop {
             while let Some(message) = self.messages.pop_front() {
@@ -116,7 +116,7 @@ fn an_election_is_seen_message_by_message() {
         .message(|it| it["kind"] == "vote_reply" && it["to"] == *new && it["term"] == vote["term"]);
     let leads = |node: &Value| node["id"] == *new && node["role"] == "leader";
     events.cluster(|it| it["nodes"].as_array().unwrap().iter().any(leads));
-    // One that comes later is told too.
+    // A later subscriber is notified too.
     let mut late = Events::watch(cluster.at);
     let leads = format!("node {new} leads in term {}: node", vote["term"]);
     let story = loop {
@@ -213,7 +213,7 @@ fn those_who_come_after_an_election_learn_why_it_was() {
     cluster.process.send("kill leader");
     let killed = cluster.process.line();
     let (_, leads) = killed.split_once("; ").unwrap();
-    // Nobody has watched so far.
+    // There have been no subscribers yet.
     let mut events = Events::watch(cluster.at);
     let votes = format!("{leads}: node ");
     loop {

@@ -61,7 +61,7 @@ fn a_button_kills_the_leader_and_the_page_explains_the_next_one() {
         keep(&browser, File::create(file).unwrap(), 900);
     }
 
-    // What users write is text.
+    // User data is shown as text.
     let value = "<img src=x onerror=alert(1)><script>document.title = 'taken'</script>";
     for (line, answer) in [
         (format!("set motd {value}"), format!("committed: set motd {value} ")),
@@ -88,7 +88,7 @@ fn the_page_serves_phones_keyboards_and_screen_readers() {
     let names = browser.names("button:not([hidden]), input, canvas, section, [role=log]");
     assert!(names.len() > 20, "{names:?}");
     for (role, name) in &names {
-        // What is hidden has neither.
+        // A hidden element has neither.
         assert_eq!(role == "none", name.is_empty(), "a {role} without a name in {names:?}");
     }
 

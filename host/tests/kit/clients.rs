@@ -123,7 +123,7 @@ pub fn await_health(servers: &str, code: i32, part: &str) -> String {
     found.unwrap_or_else(|| panic!("no {code} with {part:?}: {:?}", health())).output
 }
 
-/// What `coracle key` prints.
+/// The output of `coracle key`.
 pub fn key(words: &[&str]) -> String {
     run(&[&["key"], words].concat()).success()
 }

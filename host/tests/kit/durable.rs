@@ -67,5 +67,5 @@ pub fn last_index(inspected: &Value) -> u64 {
     inspected["log"]["last"].as_u64().unwrap()
 }
 
-/// How many indexes a recovery skips at least.
+/// The minimum number of indexes that a recovery skips.
 pub const GAP: u64 = 1 << 40;

@@ -67,7 +67,7 @@ impl Process {
         process
     }
 
-    /// Starts `coracle`, with nobody reading its standard output so far.
+    /// Starts `coracle`, without reading its standard output yet.
     pub fn start_mute<A: AsRef<str>>(arguments: &[A]) -> Self {
         Self::spawn(CORACLE, arguments, &[], Stdio::piped())
     }

@@ -18,7 +18,7 @@ pub struct Relayed {
     pub nodes: Cluster,
     /// The network. It ends after the processes.
     pub relay: Relay,
-    /// Where each node listens itself: nothing is lost on that way.
+    /// Each node's own address, which bypasses the lossy relay.
     pub addresses: Vec<SocketAddr>,
     /// The keys of clients, where datagrams are sealed.
     pub keys: Option<Keyring>,
@@ -27,7 +27,7 @@ pub struct Relayed {
     /// Whether each node is started with `--join`.
     joins: Vec<bool>,
     sockets: Vec<UdpSocket>,
-    /// How many clients there were of one node.
+    /// The number of clients that one node has had.
     asked: AtomicU64,
 }
 
@@ -94,7 +94,7 @@ impl Relayed {
         places.iter().for_each(|place| self.nodes[*place].kill());
     }
 
-    /// The same of one node, whose port is held then: nobody else gets what is still sent there.
+    /// Kills one node and holds its port, so that no other process receives its datagrams.
     pub fn kill_and_hold(&mut self, place: usize) -> UdpSocket {
         self.nodes[place].kill();
         UdpSocket::bind(self.addresses[place]).unwrap()
@@ -105,7 +105,7 @@ impl Relayed {
         self.start_again_as(place, CORACLE);
     }
 
-    /// The same, as this program.
+    /// Like `start_again`, with this program.
     pub fn start_again_as(&mut self, place: usize, program: &str) {
         let mut arguments = if self.joins[place] {
             let mut others: Vec<_> =
@@ -156,13 +156,13 @@ impl Relayed {
         }
     }
 
-    /// From now on everybody's datagrams pass.
+    /// Lets all datagrams pass from now on.
     pub fn heal(&self) {
         let all: Vec<usize> = (0..self.relay.ends()).collect();
         self.relay.set_among(&all, Faults::default());
     }
 
-    /// How a node is, if it says so soon.
+    /// A node's status, if it answers promptly.
     pub fn status(&self, node: usize) -> Option<Status> {
         self.client_of(node).status(0, Duration::from_millis(300)).ok()
     }

@@ -22,7 +22,7 @@ pub fn children_of(id: u32) -> Vec<u32> {
     children.split_whitespace().map(|id| id.parse().unwrap()).collect()
 }
 
-/// Whether no such process runs; one that nobody has waited for yet does not run either.
+/// Whether the process has exited. A zombie counts as exited.
 pub fn has_ended(id: u32) -> bool {
     fs::read_to_string(format!("/proc/{id}/stat"))
         .map_or(true, |stat| stat.rsplit(')').next().is_some_and(|rest| rest.starts_with(" Z")))

@@ -4,7 +4,7 @@ use crate::kit::{
     Cluster, Folder, NotifySocket, Process, Scratch, eventually, free_ports, run, run_in,
 };
 
-/// No name has a part of more than 63 letters, so nobody is asked for it.
+/// A label of more than 63 letters is invalid, so no name server is asked.
 fn nowhere() -> String {
     format!("{}:7000", "x".repeat(64))
 }

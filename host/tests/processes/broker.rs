@@ -1,4 +1,4 @@
-//! `coracle zeromq-node` behind a broker like that of the test bench it is for.
+//! `coracle zeromq-node` with a broker like the one in its test bench.
 
 use std::collections::HashMap;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -95,7 +95,7 @@ impl Broker {
         assert!(self.orders.send(order).is_ok());
     }
 
-    /// What a node of these is started with.
+    /// The arguments for one of these nodes.
     fn arguments(&self, own: &str, all: &[&str]) -> Vec<String> {
         let [published, routed] = &self.endpoints;
         let own_options = ["zeromq-node", "--node-name", own, "--pub-endpoint", published];

@@ -53,7 +53,7 @@ fn scripts_get_values_byte_for_byte_and_a_status_for_a_missing_key() {
     assert_eq!((status, &again["key"], &again["value_hex"]), (0, &json!("again"), &json!(hex)));
     let (status, set) = json(&["set", "--json", "k", "--json"]);
     assert!(status == 0 && set["index"].as_u64() > Some(0), "{set}");
-    // As long as nobody has used what came with versions, reading brings none.
+    // Reads return no versions until a feature that needs them has been used.
     assert_eq!(json(&["get", "k", "--json"]), (0, json!({"key": "k", "value": "--json"})));
     assert_eq!(json(&["del", "k", "--json"]).1["was_set"], true);
     assert_eq!(json(&["--json", "5", "3"]).1["sum"], "8");

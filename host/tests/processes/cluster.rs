@@ -52,7 +52,7 @@ fn a_script_is_answered_in_order_and_nothing_is_left_behind() {
     cluster.expect("A = 42");
     expect_start(&mut cluster, "committed: set A hello you (term ");
     cluster.expect("A = hello you");
-    // What a terminal would take for an order to itself is spelled out.
+    // Terminal control sequences are escaped.
     expect_start(&mut cluster, "committed: set A \\u{1b}[2J\\u{85}end (term ");
     cluster.expect("A = \\u{1b}[2J\\u{85}end");
     assert!(expect_start(&mut cluster, "committed: del A (term ").ends_with(')'));

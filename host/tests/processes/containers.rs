@@ -1,4 +1,4 @@
-//! Nodes that are told by their environment which others there are, as those of a compose file are.
+//! Nodes that learn their peers from the environment, as in a compose file.
 
 use std::fs;
 use std::path::Path;
@@ -44,7 +44,7 @@ fn services() -> Vec<Service> {
     file["services"].as_hash().unwrap().iter().map(service).collect()
 }
 
-/// What the image starts, with this directory in the place of its volume.
+/// The image's command, with this directory in place of its volume.
 fn command(directory: &str) -> Vec<String> {
     let file = read("Containerfile");
     let command = file.lines().find_map(|line| line.strip_prefix("CMD ")).unwrap();
@@ -94,7 +94,7 @@ struct Network {
 }
 
 impl Network {
-    /// Has an address for each of these, and so far knows only the first names.
+    /// Assigns an address to each of these. Only the first names resolve so far.
     fn of(services: &[Service], known: usize) -> Self {
         let hosts = Scratch::new("hosts", "");
         let addresses = (1..=services.len())
@@ -172,7 +172,7 @@ fn in_a_namespace_the_nodes_of_the_compose_file_form_a_cluster_when_their_names_
     let told = client(&services[4], &["client", "get", "greeting"]);
     assert_eq!((told.0, &*told.1), (Some(0), "greeting = hello\n"), "{told:?}");
 
-    // One that is made anew with its volume is the same member.
+    // A container that is recreated with its volume is the same member.
     nodes[1].kill();
     nodes[1] = start(&services[1]);
     assert!(eventually(|| client(&services[1], &["client", "get", "greeting"]).1 == told.1));

@@ -1,4 +1,4 @@
-//! What ends a node, and what does not: a terminal that closes, its input, and `nohup`.
+//! The effect on a node of a closed terminal, the end of its input, and `nohup`.
 
 use std::fs::OpenOptions;
 use std::process::Stdio;
@@ -7,7 +7,7 @@ use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
 use crate::kit::{CORACLE, Cluster, Process, Signal, awaited, client, eventually, free_ports, run};
 
-/// Elections that take long enough for a handover to be told from them.
+/// Election timeouts long enough to distinguish a handover from an election.
 const SLOW: [&str; 5] = ["--heartbeat", "500ms", "--election", "3s..5s", "--log=info"];
 
 #[test]

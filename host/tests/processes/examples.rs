@@ -24,7 +24,7 @@ pub struct Step {
     printed: Vec<String>,
 }
 
-/// What is typed on a page, in its order.
+/// The commands on a page, in order.
 pub fn steps(page: &str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     let mut terminal = None;
@@ -49,8 +49,8 @@ pub fn steps(page: &str) -> Vec<Step> {
     steps
 }
 
-/// Whether JSON has every field that the page shows: strings as there, all else of the same kind.
-/// What is null there may be anything.
+/// Whether the JSON has every field that the page shows, with equal strings and other values of the
+/// same type. A null on the page matches anything.
 fn has_fields(expected: &Value, shown: &Value) -> bool {
     match (expected, shown) {
         (Value::Null, _)
@@ -69,7 +69,7 @@ fn has_fields(expected: &Value, shown: &Value) -> bool {
     }
 }
 
-/// Whether a line is what the page says, where each placeholder stands for one character at least.
+/// Whether a line matches the page. Each placeholder matches at least one character.
 fn fits(expected: &str, line: &str) -> bool {
     if expected.starts_with('{') {
         let [expected, shown] = [expected, line].map(serde_json::from_str);
@@ -107,7 +107,7 @@ pub fn shape(line: &str) -> String {
     shape
 }
 
-/// Whether a character may be in what a placeholder stands for.
+/// Whether a placeholder may match this character.
 type IsPart = fn(char) -> bool;
 
 /// One shell for all commands that end by themselves.
@@ -155,7 +155,7 @@ impl Shell {
         lines
     }
 
-    /// Has a command run something until the page waits for it. Returns its first lines.
+    /// Runs a command in the background until the page waits for it. Returns its first lines.
     fn begin(&mut self, command: &str, count: usize) -> Vec<String> {
         let file = self.background.insert(Scratch::new("background", "")).path();
         let command = format!("{command} -- sh -c 'while [ -e {file} ]; do sleep 0.1; done' &");
@@ -167,7 +167,7 @@ impl Shell {
         lines
     }
 
-    /// All lines that a command prints. Each ends by itself, in seconds.
+    /// All lines that a command prints. Each command exits within seconds.
     fn run(&mut self, command: &str) -> Vec<String> {
         writeln!(self.child.stdin.as_mut().unwrap(), "{command}\necho {END}").unwrap();
         let lines = self.output.by_ref().lines().map(Result::unwrap);
@@ -186,7 +186,7 @@ impl Drop for Shell {
 /// Commands that only look, and are repeated until the cluster has got as far as the page shows.
 const OBSERVATIONS: [&str; 3] = ["coracle member list ", "roles", "grep "];
 const END: &str = "the-command-has-ended";
-/// How a page says that a command has begun before the next line, and runs until `wait`.
+/// The marker for a command that starts before the next line, and runs until `wait`.
 const IN_THE_BACKGROUND: &str = " -- sleep 3 & sleep 1";
 
 /// The text with the ports of this run in place of these.
@@ -334,13 +334,13 @@ fn sources(folder: &Path) -> String {
         if path.is_dir() { sources(&path) } else { fs::read_to_string(path).unwrap() }
     };
     let text: String = entries.map(text).collect();
-    // A long text goes on behind a backslash and the spaces of the next line.
+    // A long string continues after a backslash and the next line's indentation.
     let mut parts = text.split("\\\n");
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, part| text + part.trim_start())
 }
 
-/// What is quoted in these columns of a page's tables.
+/// The quoted texts in these columns of a page's tables.
 fn quoted(page: &str, columns: std::ops::Range<usize>) -> Vec<&str> {
     let rows = page.lines().filter_map(|line| line.strip_prefix("| "));
     let cells = rows.flat_map(|row| row.split(" | ").take(columns.end).skip(columns.start));

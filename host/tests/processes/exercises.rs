@@ -32,7 +32,7 @@ fn five_nodes_with_disks_go_through_the_eight_steps_of_the_page() {
     for name in ["five.txt", "demo.sh"] {
         let (_, block) = page.split_once(&format!("```text {name}\n")).unwrap();
         let (text, _) = block.split_once("```").unwrap();
-        // The test must fail, not hang, if nobody is elected.
+        // The test must fail, not hang, if no leader is elected.
         let text = text.replace("while sleep 0.2; do", "for _ in $(seq 300); do sleep 0.2;");
         fs::write(format!("{folder}/{name}"), text).unwrap();
     }

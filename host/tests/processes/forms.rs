@@ -64,7 +64,7 @@ fn an_own_address_that_is_not_of_this_machine_or_taken_by_a_peer_is_an_error() {
 #[test]
 fn a_peer_whose_name_is_not_found_stops_no_node() {
     let [port, other] = free_ports();
-    // No name has a part of more than 63 letters, so nobody is asked for it.
+    // A label of more than 63 letters is invalid, so no name server is asked.
     let nowhere = format!("{}:{other}", "x".repeat(64));
     let nodes = [(1, format!("127.0.0.1:{port}")), (2, nowhere.clone())];
     let mut node = by_name(&nodes, 0, &[]);

@@ -75,7 +75,7 @@ impl Locks {
         self.start_within(&["unshare", "--ipc", "sh", "-c", &script, "sh"], words)
     }
 
-    /// One that must end by itself.
+    /// Starts a command that must exit on its own.
     fn ended(&self, words: &[&str]) -> Ended {
         let words = self.words(words);
         run(&words.iter().map(String::as_str).collect::<Vec<_>>())
@@ -192,7 +192,7 @@ fn a_command_is_gone_in_time_though_hold_is_stopped() {
         if to_hold.contains(&Signal::STOP) {
             first.signal(Signal::CONT);
         }
-        // Its output ends once nobody can write any more.
+        // Its output ends once all writers are gone.
         let beats = first.rest();
         let last: f64 = beats.lines().last().unwrap().parse().unwrap();
         assert!(last < next, "{name}: the command still ran at {last}, and the next one at {next}");

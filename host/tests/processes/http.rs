@@ -7,7 +7,7 @@ use crate::examples::{run, steps, with_ports};
 use crate::kit::pages::page;
 use crate::kit::{Folder, free_ports};
 
-/// Where Debian has packages for Node.js.
+/// Debian's directory for Node.js packages.
 const PACKAGES: &str = "NODE_PATH=/usr/share/nodejs";
 
 #[test]
@@ -42,6 +42,6 @@ fn every_line_of_the_page_of_http_does_what_is_shown() {
         programs += 1;
     }
     assert_eq!(programs, 2);
-    // Where its output is no terminal it shows its progress.
+    // It prints its progress when its output is not a terminal.
     run(&steps(&commands.replace("curl ", "curl -s ")));
 }

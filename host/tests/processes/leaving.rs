@@ -1,4 +1,4 @@
-//! What a signal does to a node.
+//! The effect of signals on a node.
 
 use crate::kit::{Cluster, Signal, status};
 
@@ -6,7 +6,7 @@ fn term(port: u16) -> Option<u64> {
     status(port)?["term"].as_u64()
 }
 
-/// Elections that take long enough for a handover to be told from them.
+/// Election timeouts long enough to distinguish a handover from an election.
 const SLOW: [&str; 5] = ["--heartbeat", "500ms", "--election", "3s..5s", "--log=info"];
 
 #[test]
@@ -62,9 +62,9 @@ fn a_follower_that_a_signal_ends_changes_nothing() {
 fn a_second_signal_ends_a_leader_at_once() {
     let mut trio = Cluster::trio(&SLOW);
     let leader = trio.leader();
-    // Those who are stopped do not succeed anybody.
+    // Nodes that are stopping do not take over.
     (0..3).for_each(|place| trio[place].signal(Signal::STOP));
-    // Both are pending when it goes on.
+    // Both signals are pending when it resumes.
     for kind in [Signal::TERM, Signal::INT, Signal::CONT] {
         trio[leader].signal(kind);
     }

@@ -1,5 +1,5 @@
-//! What needs real processes: sockets, signals, terminals, shells, disks, the guard and the pages.
-//! All other tests of the program belong in `../simulated`.
+//! Tests that need real processes: sockets, signals, terminals, shells, disks, the guard and the
+//! pages. All other tests of the program belong in `../simulated`.
 
 mod addresses;
 mod backup;

@@ -98,7 +98,7 @@ struct Shown {
     printed: Vec<String>,
 }
 
-/// What a page's blocks have at a `$`, in a script of the shell, or in a unit of systemd.
+/// The commands in a page's blocks: after a `$`, in a shell script, or in a systemd unit.
 fn shown(page: &str) -> Vec<Shown> {
     let page = page.replace("\\\n", "");
     let mut all: Vec<Shown> = Vec::new();
@@ -170,7 +170,7 @@ fn every_long_command_in_running_text_is_that_of_a_part_of_the_proof() {
     }
 }
 
-/// A built program stands for `cargo run`, which has the same one run.
+/// The built program replaces `cargo run`, which would run the same one.
 #[test]
 fn cargo_run_and_cargo_install_mean_this_program() {
     let workspace = page("../Cargo.toml");
@@ -234,7 +234,7 @@ impl Machines {
         Process::start(&arguments(&command))
     }
 
-    /// Has a client of one node do something.
+    /// Runs a client command against one node.
     #[track_caller]
     fn done(&self, id: usize, words: &[&str]) -> String {
         let Ended { code, output, errors } =

@@ -1,5 +1,5 @@
-//! What users of earlier versions count on: the directories that their nodes have left, and the command
-//! lines of their scripts. `tests/promises/README.md` has the rules.
+//! Compatibility with earlier versions: their data directories, and their command lines in scripts.
+//! `tests/promises/README.md` has the rules.
 
 #[cfg(any(feature = "etcd", all(feature = "service", target_os = "linux")))]
 mod answers;
@@ -36,7 +36,7 @@ fn kept(folder: &str, ending: &str) -> Vec<PathBuf> {
     files
 }
 
-/// What is packed there, in a folder of its own.
+/// Unpacks an archive into its own folder.
 fn unpacked(archive: &Path, name: &str) -> Folder {
     let folder = Folder::new(&format!("promise-{name}"));
     let unpacked =
@@ -77,7 +77,7 @@ fn goes_on_from(table: &Path) {
     // Only some have keys with versions.
     let keys = fs::read_to_string(table.with_extension("list")).unwrap_or_default();
     let mut value = String::new();
-    // The second time it goes on from what this version has written.
+    // The second run starts from what this version has written.
     for _start in 0..2 {
         let [port] = free_ports();
         let server = format!("127.0.0.1:{port}");

@@ -66,7 +66,7 @@ fn a_command_is_run_for_each_change_one_after_the_other() {
         watcher.expect(line);
     }
     drop(watcher);
-    // Nothing changes, and it ends though: nobody reads it any more.
+    // It exits even without a change, because its output is no longer read.
     let mut unread = Process::start_mute(&["client", "--servers", &trio.servers(), "watch"]);
     unread.close_output();
     assert_eq!(unread.status().code(), Some(0));

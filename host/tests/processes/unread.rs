@@ -1,4 +1,4 @@
-//! A standard error that nobody reads: a full pipe, as behind a pager or a log collector that hangs.
+//! An unread standard error: a full pipe, as with a stuck pager or log collector.
 
 use std::io::{ErrorKind, PipeReader, PipeWriter, Read, Write, pipe};
 use std::thread;
@@ -84,7 +84,7 @@ fn a_cluster_whose_log_nobody_reads_answers_and_ends() {
     assert!(eventually(|| cluster.line().starts_with("ready: ")));
     cluster.send("add 5");
     assert!(cluster.line().starts_with("committed: add 5 "));
-    // Its answer goes where nobody reads.
+    // Its answer goes to the unread pipe.
     cluster.send("frobnicate");
     cluster.send("get");
     cluster.expect("5");

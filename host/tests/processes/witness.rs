@@ -69,7 +69,7 @@ fn every_command_of_the_page_of_witnesses_prints_what_is_shown() {
     run_steps(&steps);
 }
 
-/// What runs on a board, here in a thread.
+/// A board's witness, running in a thread.
 #[test]
 fn a_small_witness_shows_its_status() {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();

@@ -1,8 +1,8 @@
-//! What ends a node, and what does not: a terminal that closes, its input, and `nohup`.
+//! The effect on a node of a closed terminal, the end of its input, and `nohup`.
 
 use crate::simulated::kit::{Cluster, Process, eventually, free_ports};
 
-/// Elections that take long enough for a handover to be told from them.
+/// Election timeouts long enough to distinguish a handover from an election.
 const SLOW: [&str; 5] = ["--heartbeat", "500ms", "--election", "3s..5s", "--log=info"];
 
 #[test]

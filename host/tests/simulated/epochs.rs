@@ -1,5 +1,5 @@
-//! All nodes that store nothing are started again: the next epoch begins empty, and whoever asked the
-//! one before is told.
+//! All nodes store nothing and restart. The next epoch starts empty, and clients of the previous
+//! one are notified.
 
 use crate::simulated::kit::{Cluster, Ended, Process, eventually};
 use crate::simulated::relay::Relay;
@@ -49,7 +49,7 @@ fn a_watch_ends_with_its_epoch_as_when_the_history_is_gone() {
     assert_eq!(watch.status().code(), Some(6));
 }
 
-/// What a client has got for a command that was applied, and of which it was not told.
+/// The retry token for a command that was applied, but whose reply was lost.
 fn token_of_add_7(trio: &Cluster) -> String {
     let relay = Relay::start(trio.ports[trio.leader()]);
     let ended = relay.client(&["add", "7"]);

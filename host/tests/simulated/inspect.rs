@@ -81,7 +81,7 @@ fn killed(name: &str) -> (DataDir, u16) {
     (folder, port)
 }
 
-/// What `coracle inspect` says with success, having changed nothing.
+/// The output of `coracle inspect`, which must succeed and change nothing.
 #[track_caller]
 fn inspect(folder: &DataDir, more: &[&str]) -> String {
     let before = folder.contents();

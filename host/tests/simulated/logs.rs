@@ -1,11 +1,11 @@
-//! What nodes say on standard error.
+//! The nodes' log on standard error.
 
 use crate::simulated::kit::{
     CALM, Cluster, Folder, Process, Scratch, eventually, free_port, free_ports, run, status,
     status_of,
 };
 
-/// What stands behind time and level in a line of the log; none if it has another form.
+/// The text after the time and level of a log line, or `None` if it has another form.
 fn said<'a>(line: &'a str, level: &str) -> Option<&'a str> {
     let (time, rest) = line.strip_prefix('[')?.split_once(']')?;
     let form = "0000-00-00 00:00:00,000";
@@ -199,7 +199,7 @@ fn a_debug_log_says_why_a_vote_is_refused() {
     assert!(eventually(|| nodes.iter().any(is_told)), "{}\n{}", nodes[0].errors(), hasty.errors());
 }
 
-/// What is told at level debug.
+/// The messages at level debug.
 fn debug_lines(node: &Process) -> impl Iterator<Item = String> {
     let errors = node.errors();
     let lines: Vec<String> =
@@ -207,7 +207,7 @@ fn debug_lines(node: &Process) -> impl Iterator<Item = String> {
     lines.into_iter()
 }
 
-/// Waits for a line that begins so.
+/// Waits for a line with this prefix.
 #[track_caller]
 fn expect_debug(node: &Process, begin: &str) {
     let found = eventually(|| debug_lines(node).any(|line| line.starts_with(begin)));

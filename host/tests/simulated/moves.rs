@@ -50,7 +50,7 @@ fn a_node_that_was_removed_while_it_was_cut_off_lists_what_the_leader_knows() {
     assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
     assert_eq!(ended.output, list(&servers).output);
     assert!(!ended.output.contains("\n4 "), "{ended:?}");
-    // Without the others nobody knows better.
+    // Without the others, no node has a newer address.
     cluster.kill_all();
     let ended = run(&["member", "list", "--json", "--servers", &cluster.server(3)]);
     assert!(ended.errors.starts_with("this list may be old: "), "{ended:?}");
@@ -92,7 +92,7 @@ fn the_id_of_a_member_is_taken_in_at_its_own_address_only() {
     cluster[1].kill();
     let all = ["1 voter", "2 voter", "3 voter"];
     let own = cluster.server(3);
-    // It may be told of itself, and then answers itself that it knows no members.
+    // It may be directed to its own address, and then answers that it knows no members.
     let servers = format!("{own},{}", cluster.server(0));
     let join = ["--join", &cluster.server(0)];
     // One member is dead, and the other lives.

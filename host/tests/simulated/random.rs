@@ -11,7 +11,7 @@ use crate::simulated::kit::Cluster;
 /// The outcomes of additions. Each adds its own power of four, so the sum shows how often it counted.
 #[derive(Default)]
 struct Ledger {
-    /// Whether each took effect, if the user was told.
+    /// Whether each took effect, if the user knows.
     outcomes: Vec<Option<bool>>,
     /// Whether the cluster may lose what it has committed, because it has no disks.
     may_forget: bool,

@@ -1,4 +1,4 @@
-//! Half of a cluster that stores nothing has lost its memory at once, and a survivor goes on.
+//! Half of a cluster that stores nothing restarts at once, and a survivor continues.
 
 use crate::simulated::kit::{Cluster, Ended, eventually, run, status};
 

@@ -1,4 +1,4 @@
-//! What stands between a client and a node, and keeps the news from the client.
+//! A relay between a client and a node that withholds answers from the client.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ impl Relay {
         client(&self.address.to_string(), &[&["--timeout", "700ms"], words].concat())
     }
 
-    /// How many answers it has kept to itself.
+    /// The number of withheld answers.
     pub fn kept(&self) -> u32 {
         self.kept.load(Ordering::Relaxed)
     }

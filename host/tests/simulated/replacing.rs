@@ -2,10 +2,10 @@
 
 use crate::simulated::kit::{Cluster, eventually};
 
-/// What a node's console says that it holds.
+/// The value that a node's console reports.
 fn value_at(trio: &mut Cluster, place: usize) -> String {
     trio[place].send("get");
-    // All but a bare value begins with a star.
+    // Every line except a bare value starts with a star.
     loop {
         let line = trio[place].line();
         if !line.starts_with('*') {

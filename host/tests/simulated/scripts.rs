@@ -6,7 +6,7 @@ use crate::os::Instant;
 use crate::simulated::kit::pages::page;
 use crate::simulated::kit::{Ended, Folder, Process, Scratch, base_port, run};
 
-/// What stands in the blocks of the page that are marked with this.
+/// The contents of the page's blocks with this marker.
 #[track_caller]
 fn block(mark: &str) -> String {
     let page = page("use/exercises.md#chistributed");

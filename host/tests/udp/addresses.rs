@@ -18,7 +18,7 @@ fn answers_that_leave_together_leave_each_from_the_address_that_was_asked() {
     let at = (Ipv4Addr::LOCALHOST, port).into();
     Client::new(bind(), &[at], 1).unwrap().status(0, PATIENCE).unwrap();
 
-    // What arrives while it stands still is answered in one go.
+    // Datagrams that arrive while it is paused are answered in one batch.
     node.signal(Signal::STOP);
     let asking: Vec<UdpSocket> = (0..ASKED)
         .map(|number| {

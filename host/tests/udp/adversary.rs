@@ -1,5 +1,5 @@
-//! Sealed nodes on a network with somebody who records, repeats, holds back, changes and forges, and has no
-//! key.
+//! Sealed nodes against an attacker without a key, who records, replays, delays, modifies and
+//! forges datagrams.
 
 use std::fs;
 use std::iter;
@@ -43,7 +43,7 @@ impl Sealed {
         Self { cluster, folder }
     }
 
-    /// Kills a node, has others go on, and starts it again, without its data if they are lost.
+    /// Kills a node, lets the others continue, and restarts it, without its data if that is lost.
     fn restart(&mut self, place: usize, is_lost: bool, meanwhile: impl FnOnce()) {
         let port = self.cluster.kill_and_hold(place);
         if is_lost {
@@ -54,7 +54,7 @@ impl Sealed {
         self.cluster.start_again(place);
     }
 
-    /// Waits until a node has the value that all have, and everybody has a vote.
+    /// Waits until a node has the common value, and all members vote.
     fn wait_for(&self, place: usize) {
         let Relayed { addresses, keys, .. } = &self.cluster;
         let servers: Vec<Server<SocketAddr>> =
@@ -189,7 +189,7 @@ fn an_operators_wish_that_is_repeated_has_no_effect_and_no_answer() {
         tap.send(*way, datagram);
         thread::sleep(Duration::from_millis(1));
     }
-    // What comes behind them is answered, so they were heard.
+    // A later request is answered, so they have been received.
     let after = NODES.map(|place| cluster.status_of(place));
     let greetings = wishes.iter().filter(|it| is_greeting(&it.datagram)).count() as u64;
     let answered = || answers().iter().sum::<u64>() - before.iter().sum::<u64>();
@@ -212,7 +212,7 @@ fn a_sender_without_the_key_gets_one_challenge_for_each_copied_greeting_and_noth
     let heard = tap.heard();
     for node in NODES {
         let stranger = Stranger::new(cluster.addresses[node]);
-        // A node greets nobody who is a client, so there is one of a client at least.
+        // A node never greets a client, so at least one greeting came from a client.
         let greeting = &heard.iter().find(|it| is_greeting(&it.datagram) && it.way.to == node);
         let greeting = &greeting.expect("a greeting").datagram;
         for Passed { datagram, .. } in heard.iter().filter(|it| !is_greeting(&it.datagram)) {

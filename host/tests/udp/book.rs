@@ -1,4 +1,4 @@
-//! What clients do, and the books that are kept of it.
+//! The clients' workload, and its ledger.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -10,12 +10,12 @@ use coracle_udp::{Client, Failure, History, Ledger};
 use crate::kit::relayed::Relayed;
 use crate::kit::{PATIENCE, SetOnDrop};
 
-/// How long a read may take, and a write.
+/// The time limits of a read and a write.
 pub const READ_LIMIT: Duration = Duration::from_secs(3);
 /// See [`READ_LIMIT`].
 pub const WRITE_LIMIT: Duration = Duration::from_secs(5);
 
-/// What was asked and answered.
+/// The requests and their answers.
 #[derive(Default)]
 pub struct Book {
     ledger: Mutex<Ledger>,
@@ -23,7 +23,7 @@ pub struct Book {
     /// How many commands were acknowledged.
     acknowledged: AtomicUsize,
     is_over: AtomicBool,
-    /// How long a client waits between its rounds.
+    /// The pause between a client's rounds.
     pause: Duration,
     /// Whether clients wait for a write as long as a test waits for anything.
     is_patient: bool,
@@ -32,9 +32,9 @@ pub struct Book {
 /// When clients stop.
 #[derive(Clone, Copy, Debug)]
 pub enum Until {
-    /// After so many rounds each.
+    /// After this many rounds each.
     Rounds(usize),
-    /// When they are told.
+    /// On request.
     Told,
 }
 
@@ -49,12 +49,12 @@ impl Book {
         Self { is_patient: true, ..Self::default() }
     }
 
-    /// Has clients at work while `trouble` happens, and ends them with it if they are to be told.
+    /// Runs clients during `trouble`. Those that stop on request stop when it ends.
     pub fn keep(&self, cluster: &Relayed, clients: usize, until: Until, trouble: impl FnOnce()) {
         self.keep_of((0..clients).map(|place| cluster.client(place)).collect(), until, trouble);
     }
 
-    /// The same of these clients.
+    /// Like `keep`, with these clients.
     pub fn keep_of(&self, clients: Vec<Client>, until: Until, trouble: impl FnOnce()) {
         thread::scope(|scope| {
             for (place, mut client) in clients.into_iter().enumerate() {
@@ -66,7 +66,7 @@ impl Book {
         });
     }
 
-    /// Waits until so many more commands were acknowledged.
+    /// Waits for this many more acknowledged commands.
     #[track_caller]
     pub fn wait_for(&self, more: usize) {
         let goal = self.acknowledged.load(Ordering::Relaxed) + more;
@@ -77,7 +77,7 @@ impl Book {
         }
     }
 
-    /// What was asked and acknowledged so far.
+    /// The requests and acknowledgements so far.
     pub fn promised(&self) -> Ledger {
         self.ledger.lock().unwrap().clone()
     }

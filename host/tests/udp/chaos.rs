@@ -32,7 +32,8 @@ fn number(name: &str, usual: u64) -> u64 {
     env::var(name).map_or(usual, |text| text.parse().expect("a number"))
 }
 
-/// The same seed draws the same troubles, in the same order. What they meet depends on the processes.
+/// The same seed draws the same faults in the same order. Their effect depends on the processes'
+/// timing.
 fn survive(seed: u64, operations: u64) {
     let started = Instant::now();
     let disks = Disks::new(PLACES);

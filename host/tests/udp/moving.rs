@@ -53,7 +53,7 @@ impl Machines {
         path.join(name).to_str().unwrap().to_owned()
     }
 
-    /// What a machine knows of names from now on.
+    /// Sets the names that a machine resolves from now on.
     fn name(&self, id: usize, hosts: &str) {
         fs::write(self.path(&format!("hosts{id}")), hosts).unwrap();
     }

@@ -30,13 +30,14 @@ impl Namespace {
         &self.name
     }
 
-    /// Moves this thread in. What it starts from now on, threads, processes and sockets, is inside.
+    /// Moves this thread into the namespace, with the threads, processes and sockets that it
+    /// creates later.
     fn enter(&self) {
         let file = File::open(format!("/run/netns/{}", self.name)).unwrap();
         move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
     }
 
-    /// Has the kernel drop so many of a thousand datagrams on their way in.
+    /// Makes the kernel drop this many incoming datagrams per thousand.
     fn lose(&self, of_thousand: u32) {
         let rule = format!("numgen random mod 1000 < {of_thousand} counter drop");
         self.inside("nft", &["add table inet faults"]);

@@ -1,4 +1,5 @@
-//! A durable cluster at steady work for as long as it is told: nothing that a node uses may go on growing.
+//! A durable cluster under steady load for a given time. No resource usage of a node may keep
+//! growing.
 
 mod load;
 mod usage;
@@ -85,7 +86,7 @@ fn nothing_that_a_node_uses_goes_on_growing() {
 fn come_and_go(cluster: &Relayed) {
     let servers: Vec<String> = cluster.addresses.iter().map(ToString::to_string).collect();
     let asking = ["client", "--servers", &servers.join(","), "--timeout", "20s", "add", "1"];
-    // How soon it is answered depends on what else the machine does, and is not judged here.
+    // Latency depends on the machine's other load, and is not checked here.
     let mut said = String::new();
     let is_answered = (0..ATTEMPTS).any(|_| {
         let mut client = Process::start(&asking);
@@ -110,9 +111,9 @@ fn restart(cluster: &mut Relayed) {
     cluster.start_again(RESTARTED);
 }
 
-/// How often a client asks, 20 s each time, until the cluster counts as lost.
+/// The number of 20 s attempts before the cluster counts as lost.
 const ATTEMPTS: usize = 10;
-/// How often everything is measured.
+/// The interval between measurements.
 const SAMPLES: u32 = 1200;
 /// After how many samples a node is restarted: 24 times in all.
 const RESTART_EVERY: u32 = 50;

@@ -120,7 +120,7 @@ fn upgrade(seed: u64, release: &str, more: &[&str]) {
     book.keep_of(clients, Until::Told, || {
         book.wait_for(20);
         for (place, program) in [(0, CORACLE), (1, CORACLE), (2, CORACLE), (0, &earlier)] {
-            // As an operator does: it ends by itself, and hands over if it leads.
+            // Stops it as an operator would: it exits gracefully, and hands over if it leads.
             cluster.nodes[place].end_input();
             assert!(cluster.nodes[place].status().success());
             programs[place] = program;
@@ -150,7 +150,7 @@ fn upgrade(seed: u64, release: &str, more: &[&str]) {
     }
 }
 
-/// A node that was started again has soon all that was acknowledged before, and commands go on.
+/// A restarted node soon has all acknowledged commands, and the cluster accepts new ones.
 #[track_caller]
 fn goes_on(cluster: &Relayed, book: &Book, place: usize) {
     let (started, promised) = (Stopwatch::start(), book.promised());
@@ -167,5 +167,5 @@ const CLIENTS: usize = 3;
 const WITNESS: usize = 2;
 /// The books have room for a minute.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How soon there must be a leader, and a node must have the value.
+/// The time limit for electing a leader, and for a node to have the value.
 const SOON: Duration = Duration::from_secs(10);

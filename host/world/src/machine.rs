@@ -32,7 +32,7 @@ pub struct Spec {
     pub has_disk: bool,
     /// A sync takes between half of this and all of it.
     pub sync: Duration,
-    /// How long a start waits for a name server or for the directory's lock, at most.
+    /// The longest that a start waits for a name server or the directory's lock.
     pub start_delay: Duration,
     pub timing: Timing,
     /// The capacity of the log, in bytes and in entries.
@@ -91,7 +91,7 @@ pub enum Naming {
     Debian,
 }
 
-/// How a process has ended by itself.
+/// The reason that a process exited on its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Exit {
     Left,
@@ -281,7 +281,7 @@ impl Machine {
         self.paused_until.max(self.run.blocked_until)
     }
 
-    /// Ends the process at once. What it has written stays, synced or not.
+    /// Kills the process. Its writes stay, synced or not.
     pub fn kill(&mut self) {
         self.life += 1;
         (self.process, self.run) = (None, Running::default());
@@ -289,7 +289,7 @@ impl Machine {
         self.disk.borrow_mut().close();
     }
 
-    /// Cuts the power. What was not synced may be lost.
+    /// Cuts the power. Unsynced writes may be lost.
     pub fn crash(&mut self) {
         self.kill();
         self.has_power = false;

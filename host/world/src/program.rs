@@ -136,7 +136,7 @@ impl<M: ThreadMachine> Process for Running<M> {
     }
 }
 
-/// Starts a member as `coracle node` would. `name` tells how it was told to reach a machine.
+/// Starts a member as `coracle node` would. `name` gives the address by which it knows a machine.
 pub(crate) fn start(
     spec: &Spec,
     host: Host,

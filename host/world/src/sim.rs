@@ -319,7 +319,7 @@ impl Sim {
         self.machine(id).process.is_some()
     }
 
-    /// How a member has ended by itself, if it has.
+    /// The reason that a member exited on its own, if it has.
     #[must_use]
     pub fn exit(&self, id: u32) -> Option<Exit> {
         self.machine(id).exit.clone()

@@ -7,7 +7,7 @@ use std::sync::Once;
 use coracle_devices::queue::Micros;
 use log::{Level, LevelFilter, Log, Metadata, Record};
 
-/// What happens to log lines.
+/// The destination of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trace {
     /// They are dropped.

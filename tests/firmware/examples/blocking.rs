@@ -18,7 +18,7 @@ use static_cell::{ConstStaticCell, StaticCell};
 
 coracle_firmware::never_panicking!();
 
-/// What this board is: in a product, read from switches or from flash.
+/// This board's identity. A product would read it from switches or flash.
 const OWN: NodeId = NodeId(1);
 const OTHERS: [NodeId; 2] = [NodeId(2), NodeId(3)];
 
@@ -46,7 +46,7 @@ impl Platform for Board {
     type Address = Address;
 }
 
-/// What the members agree on: which of 32 lamps are lit.
+/// The replicated state: which of 32 lamps are lit.
 #[derive(Default)]
 struct Lamps(u32);
 
@@ -94,7 +94,7 @@ fn main() -> ! {
         let now = clock.now();
         member.tell_time(Ticks(now));
         while let Some((from, length)) = line.receive(&mut buffer) {
-            // What is dropped is counted in `member.status()`.
+            // `member.status()` counts dropped datagrams.
             let _dropped = member.step(from, buffer.get(..length).unwrap_or(&[]));
         }
         if now >= next_blink {
@@ -108,7 +108,7 @@ fn main() -> ! {
                 Ok(Some(Event::Applied { .. } | Event::Reads(_))) => {}
                 Ok(Some(Event::Restored { .. } | Event::LeftEpoch { .. })) => {}
                 Ok(None) => break,
-                // It says nothing any more; a watchdog would start the board again.
+                // The member has stopped. A watchdog would restart the board.
                 Err(_) => stop(),
             }
         }

@@ -1,7 +1,7 @@
-//! A member that stores nothing and goes on in the same life after a reset that was meant: a
-//! watchdog's, or an update of the firmware. It leaves an image of itself in memory that a reset
-//! leaves alone, and the next start takes it up. After any other end there is no image, and the member
-//! is a new one, which the others put in the place of the old one.
+//! A member that stores nothing, but keeps its incarnation across a planned reset, such as by a
+//! watchdog or for a firmware update. It leaves an image of itself in memory that survives the
+//! reset, and the next start resumes from it. After any other stop there is no image, so the member
+//! is new, and the others replace the old one with it.
 //!
 //! Here a cluster of one resets itself twice. After the first reset its life and its sum must be as
 //! they were; before the second one a bit of the image is flipped, as memory without power may flip
@@ -31,11 +31,11 @@ coracle_firmware::reporting!();
 static LOG: ConstStaticCell<Log> = ConstStaticCell::new(Array::zeroed());
 static MEMBER: StaticCell<Member> = StaticCell::new();
 
-/// What a reset leaves alone. It holds anything at all when the power comes. It begins with a line of
-/// the data cache and has whole lines, so that all of it is cleaned and nothing else.
+/// Memory that survives a reset. Its contents are arbitrary after power-up. It occupies whole lines
+/// of the data cache, so that cleaning it affects nothing else.
 #[repr(align(32))]
 struct Kept {
-    /// How many starts there were, and the same with all bits flipped, which tells that from anything.
+    /// The number of starts, and its complement, which distinguishes it from arbitrary contents.
     starts: [u32; 2],
     /// The life before, for the comparison.
     life: Incarnation,
@@ -49,7 +49,7 @@ static mut KEPT: MaybeUninit<Kept> = MaybeUninit::uninit();
 
 #[cortex_m_rt::entry]
 fn main() -> ! {
-    // SAFETY: nobody else has it, `main` is entered once, and any bytes at all are a `Kept`.
+    // SAFETY: this is the only reference, `main` is entered once, and any bytes are a valid `Kept`.
     let kept = unsafe { &mut *addr_of_mut!(KEPT).cast::<Kept>() };
     let starts = if kept.starts[0] == !kept.starts[1] { kept.starts[0] + 1 } else { 1 };
     kept.starts = [starts, !starts];
@@ -81,7 +81,7 @@ fn main() -> ! {
     SCB::sys_reset();
 }
 
-/// Has what is kept in the memory, and not in the data cache alone, if there is one.
+/// Flushes the kept memory from the data cache, if there is one.
 fn write_back(scb: &mut SCB, kept: &Kept) {
     if SCB::dcache_enabled() {
         scb.clean_dcache_by_ref(kept);

@@ -20,14 +20,14 @@ use static_cell::{ConstStaticCell, StaticCell};
 
 coracle_firmware::never_panicking!();
 
-/// What this board is: in a product, read from switches or from flash.
+/// This board's identity. A product would read it from switches or flash.
 const OWN: NodeId = NodeId(1);
 const OTHERS: [NodeId; 2] = [NodeId(2), NodeId(3)];
 
 /// The largest datagram, in bytes: a page of a list fits it.
 const DATAGRAM: u16 = 1200;
 
-/// What the store holds, and what all members begin with.
+/// The store's capacity, and the initial state of all members.
 const CAPACITY: Capacity = Capacity { keys: 32, bytes: 1024 };
 type Store = SmallStore<1024, 32>;
 
@@ -76,7 +76,7 @@ fn serve(member: &mut Member, clock: &mut Clock) -> ! {
     loop {
         member.tell_time(Ticks(clock.now()));
         while let Some((from, length)) = line.receive(buffer) {
-            // What is dropped is counted in `member.status()`.
+            // `member.status()` counts dropped datagrams.
             let _dropped = member.step(from, buffer.get(..length).unwrap_or(&[]));
         }
         loop {
@@ -84,7 +84,7 @@ fn serve(member: &mut Member, clock: &mut Clock) -> ! {
                 Ok(Some(Event::Send { to, datagram })) => line.send(address(to), datagram),
                 Ok(Some(_)) => {}
                 Ok(None) => break,
-                // It cannot go on, such as for want of room that the other members have.
+                // The member has stopped, for example because it has less capacity than the others.
                 Err(_) => stop(),
             }
         }

@@ -38,7 +38,7 @@ trait Network {
 trait Time {
     /// The ticks since the start.
     fn now(&self) -> Ticks;
-    /// Waits so many ticks.
+    /// Waits for this many ticks.
     async fn after(&self, ticks: Ticks);
 }
 
@@ -58,7 +58,7 @@ async fn serve(
                 Ok(Some(Event::Send { to: Destination::Peer(id, _), datagram })) => {
                     network.send(id, datagram).await;
                 }
-                // Nobody but the members is on this network.
+                // Only the members are on this network.
                 Ok(Some(Event::Send { to: Destination::Client(_), .. })) => {}
                 Ok(Some(Event::Applied { .. } | Event::Reads(_))) => {}
                 Ok(Some(Event::Restored { .. } | Event::LeftEpoch { .. })) => {}
@@ -81,15 +81,15 @@ async fn serve(
         node.tell_time(time.now());
         if let Some((from, length)) = received {
             let [from, ..] = from.0.to_le_bytes();
-            // What is dropped is counted.
+            // Dropped datagrams are counted.
             let _dropped = node.step(from, &arrived[..length]);
         }
     }
 }
 
-/// What the members of this program are to do.
+/// The workload of this program's members.
 struct Task {
-    /// How many commands are still to be proposed.
+    /// The number of commands left to propose.
     wishes: Cell<u64>,
     /// Which members have applied all of them.
     done: Cell<[bool; MEMBERS]>,
@@ -197,7 +197,7 @@ impl Time for Timer {
     }
 }
 
-/// No interrupt wakes anybody here, so who is not ready asks again.
+/// No interrupt wakes tasks here, so a pending task is polled again.
 fn ready_if(context: &Context<'_>, is_ready: bool) -> Poll<()> {
     if is_ready {
         return Poll::Ready(());

@@ -2,7 +2,7 @@
 
 use cortex_m::peripheral::SYST;
 
-/// Who is at the other end: the byte that precedes each datagram.
+/// The peer at the other end: the byte that precedes each datagram.
 pub type Address = u8;
 
 /// The first serial port of the LM3S6965. A frame is the address of its sender or receiver, two
@@ -51,7 +51,7 @@ impl Line {
 
     fn put(&mut self, byte: u8) {
         while read(FLAGS) & CANNOT_SEND != 0 {}
-        // SAFETY: the data register of a port that nobody else has.
+        // SAFETY: the data register of a port that only this code uses.
         unsafe { DATA.write_volatile(u32::from(byte)) };
     }
 }
@@ -80,8 +80,8 @@ impl Clock {
         Self { timer, last: RELOAD, now: 0 }
     }
 
-    /// How many milliseconds have passed since the start. It must be called again before the timer comes
-    /// round, within a second.
+    /// Returns the milliseconds since the start. It must be called again before the timer wraps,
+    /// within a second.
     pub fn now(&mut self) -> u64 {
         let now = SYST::get_current();
         let passed = self.last.wrapping_sub(now) & RELOAD;
@@ -93,7 +93,7 @@ impl Clock {
     }
 }
 
-/// Nothing goes on.
+/// Execution stops here.
 pub fn stop() -> ! {
     loop {
         cortex_m::asm::wfi();

@@ -8,7 +8,7 @@ use cortex_m::peripheral::syst::SystClkSource;
 
 /// Counts instructions.
 pub struct Counter {
-    /// What counting itself takes.
+    /// The overhead of counting.
     own: u32,
 }
 

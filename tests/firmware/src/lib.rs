@@ -1,4 +1,4 @@
-//! What the images share: how they end, the board and the thin member.
+//! Code shared by the images: exiting, the board and the thin member.
 #![no_std]
 
 pub mod board;
@@ -42,8 +42,8 @@ macro_rules! reporting {
     };
 }
 
-/// An image that links only if no panic can be reached: behind the panic handler is a function that
-/// does not exist.
+/// An image that links only if no panic is reachable: the panic handler calls a function that does
+/// not exist.
 #[macro_export]
 macro_rules! never_panicking {
     () => {

@@ -1,9 +1,9 @@
-//! How deep the stack goes: what is below the stack pointer is painted, and later it is seen how
-//! much of the paint is gone.
+//! Measures stack depth by painting the memory below the stack pointer, and later checking how much
+//! was overwritten.
 
 use cortex_m::register::msp;
 
-/// Where the stack pointer stood when the stack below was painted.
+/// The stack pointer at the time of painting.
 pub struct Painted {
     pointer: usize,
 }
@@ -18,7 +18,7 @@ impl Painted {
         Self { pointer }
     }
 
-    /// How many bytes below have been used since.
+    /// The bytes used below it since then.
     ///
     /// A word that was written with the paint's own value does not count; that is possible and
     /// rare.
@@ -62,5 +62,5 @@ fn lowest() -> *const u32 {
 
 const PAINT: u32 = 0xcccc_cccc;
 
-/// What painting itself may use.
+/// The stack that painting itself may use.
 const MARGIN: usize = 64;

@@ -25,14 +25,14 @@ pub type Protocol<const MEMBERS: usize = 4> = Raft<&'static mut Log, Random, Che
 pub type Member<const MEMBERS: usize = 4, const SESSIONS: usize = 4, const PENDING: usize = 4> =
     Node<Thin, MEMBERS, SESSIONS, PENDING>;
 
-/// What seals its datagrams, where they are sealed.
+/// The envelope for its datagrams, if they are sealed.
 pub type Sealing<const MEMBERS: usize = 4, const CLIENTS: usize = 4> =
     Envelope<Address, MEMBERS, CLIENTS>;
 
 /// The witness that stands beside two of them.
 pub type Third<const MEMBERS: usize = 4> = Witness<Address, Random, Checksum, MEMBERS>;
 
-/// What it is made of.
+/// Its component types.
 pub struct Thin;
 
 impl Platform for Thin {

@@ -44,7 +44,7 @@ pub struct Picture {
     pub contents: Vec<u8>,
 }
 
-/// What there must be.
+/// The expected state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
     pub hard: Option<HardState>,
@@ -114,7 +114,7 @@ impl State {
         states
     }
 
-    /// What is there.
+    /// The actual state.
     pub fn of(files: &Fake, recovered: &Recovered) -> Self {
         let entries = walk(&recovered.run, recovered.base.index.next());
         let entries = entries.map(|entry| entry.unwrap()).map(|it| (it.id, it.bytes.to_vec()));
@@ -128,12 +128,12 @@ impl State {
     }
 }
 
-/// Steps of every kind, with the states that there must be after each.
+/// Steps of every kind, with the expected state after each.
 pub fn script(seed: u64, count: usize) -> Vec<(Step, State)> {
     from(&State::default(), seed, count)
 }
 
-/// The same, from a state on.
+/// Like [`script`], starting from a given state.
 pub fn from(state: &State, seed: u64, count: usize) -> Vec<(Step, State)> {
     let mut chance = Chance::seed_from_u64(seed);
     let mut state = state.clone();

@@ -59,7 +59,7 @@ pub(crate) struct Run {
     healthy_since: Cell<Option<Duration>>,
     /// When members were stopped or handed over while a majority was healthy.
     failovers: RefCell<Vec<Duration>>,
-    /// Whether a new epoch is no fault.
+    /// Whether a new epoch is expected.
     may_lose_data: Cell<bool>,
     /// How often the operator has started a new cluster from a survivor or a backup.
     pub rebuilds: Cell<u32>,

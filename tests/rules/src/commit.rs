@@ -123,7 +123,7 @@ pub fn the_commit_index_is_what_a_majority_has_reached() {
     assert_eq!(bench.raft.commit().0, 5, "it never falls");
 }
 
-/// Section 5.3: the leader answers nobody before the entry is committed; nothing is applied twice.
+/// Section 5.3: the leader answers only once the entry is committed, and applies nothing twice.
 pub fn a_command_is_applied_only_when_it_is_committed() {
     let mut bench = Bench::leader(&[1]);
     let entry = bench.propose(b"command");
@@ -171,7 +171,7 @@ pub fn a_committed_entry_survives_its_leader() {
     }
 }
 
-/// Section 5.3: an entry that was not committed may be replaced, and then nobody applies it.
+/// Section 5.3: an uncommitted entry may be replaced, and is then never applied.
 pub fn an_uncommitted_entry_of_a_deposed_leader_is_replaced() {
     let mut network = Network::<3>::new(27);
     network.form();

@@ -100,7 +100,7 @@ pub fn another_list_of_ids_is_refused() {
     assert!(bench.raft.counters().other_ids >= 2);
 }
 
-/// Formation: the lowest id coordinates, and nobody else.
+/// Formation: only the lowest id coordinates.
 pub fn only_the_lowest_id_coordinates() {
     let mut bench = Bench::blank(3);
     let nonce = bench.drive().hello_to(ONE).expect("a hello").nonce;
@@ -324,7 +324,7 @@ pub fn a_member_accepts_no_proposal() {
     assert_eq!(bench.raft.term(), Term(1));
 }
 
-/// A single node has nobody to wait for.
+/// A single node has no peers to wait for.
 pub fn a_single_node_forms_alone_and_commits() {
     let mut bench = Bench::blank_sized_one();
     bench.pass(Ticks(1));

@@ -24,7 +24,7 @@ pub fn the_log_is_dropped_when_the_snapshot_is_kept() {
     assert!(bench.raft.kept_snapshot().is_some());
 }
 
-/// A storage replaces one snapshot at a time, and appends, commits and heartbeats go on meanwhile.
+/// A storage replaces one snapshot at a time, while appends, commits and heartbeats continue.
 pub fn no_other_snapshot_is_taken_while_one_is_on_its_way() {
     let mut bench = crowded_leader();
     assert!(bench.save_later());

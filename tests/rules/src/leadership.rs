@@ -114,8 +114,7 @@ pub fn answers_of_an_earlier_term_keep_no_leader_in_office() {
     assert_ne!(bench.raft.role(), RoleName::Leader);
 }
 
-/// Thesis 9.6: a node that was cut off comes back with the term that it left with, and disturbs
-/// nobody.
+/// Thesis 9.6: a node that was cut off returns with its old term, and causes no disruption.
 pub fn a_node_that_was_cut_off_does_not_depose_the_leader() {
     let mut network = Network::<3>::new(5);
     network.form();
@@ -221,7 +220,7 @@ pub fn the_hub_of_a_star_of_five_is_elected() {
     assert!(!network.leads(old));
 }
 
-/// PITFALLS 15: a leader that is heard by one node and hears nobody releases it.
+/// PITFALLS 15: a leader that one node hears, but that receives nothing, releases that node.
 pub fn a_leader_that_hears_nobody_releases_who_hears_it() {
     let mut network = Network::<3>::new(9);
     network.form();

@@ -8,7 +8,7 @@ use crate::harness::{
     voters,
 };
 
-/// Thesis 6.4.1: once a quorum has answered, the leader answers reads without asking anybody.
+/// Thesis 6.4.1: once a quorum has answered, the leader serves reads locally.
 pub fn a_read_under_a_lease_needs_no_round() {
     let mut bench = leader(100);
     let read = bench.raft.read().expect("it leads");
@@ -115,7 +115,7 @@ pub fn a_transfer_ends_the_lease_for_good() {
     assert_eq!(bench.raft.counters().lease_reads, before);
 }
 
-/// PITFALLS 12: "a paused process wakes up without a lease": the time that has passed is told first.
+/// PITFALLS 12: "a paused process wakes up without a lease": it is given the elapsed time first.
 pub fn a_paused_process_wakes_up_without_a_lease() {
     let mut bench = leader(100);
     bench.raft.tick(Ticks(1000));
@@ -135,8 +135,8 @@ pub fn a_new_leader_has_no_lease() {
     assert_eq!(bench.raft.counters().lease_reads, 0);
 }
 
-/// A restarted voter does not know whom it has heard, so with leases it elects nobody for the
-/// shortest election timeout.
+/// A restarted voter does not know which leader it has heard, so with leases it refuses votes for
+/// the minimum election timeout.
 pub fn a_restarted_voter_waits_where_there_are_leases() {
     let mut bench = tuned(100);
     let sent = bench.answers(ONE, pre_vote(2, at(1, 9)));

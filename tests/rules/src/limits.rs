@@ -23,7 +23,7 @@ pub fn a_leader_with_little_room_begins_its_term_when_a_quorum_has_its_log() {
         let begun = EntryId { term: Term(term), index: before.index.next() };
         assert_eq!(bench.raft.last(), if begins_at_once { begun } else { before });
         if begins_at_once {
-            // Nobody answers, so it steps down.
+            // No follower answers, so it steps down.
             bench.pass_unseen(Ticks(2 * timing().election_min.0 + 1));
         }
     }
@@ -103,7 +103,7 @@ pub fn a_full_log_leaves_room_for_the_next_leaders_first_entry() {
     fill(&mut bench, b"");
     let filled = bench.raft.last();
     for _term in 0..3 {
-        // Nobody answers, so it steps down; then it is elected again.
+        // No follower answers, so it steps down. Then it is elected again.
         bench.pass_unseen(Ticks(2 * timing().election_min.0 + 1));
         bench.get_elected();
         assert!(bench.raft.last().index > filled.index, "no room for an entry of its own");

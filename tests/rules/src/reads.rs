@@ -273,7 +273,7 @@ pub fn a_follower_that_gets_another_leader_fails_its_reads() {
     assert_eq!(bench.reads.len(), 1, "it is told once");
 }
 
-/// So does a follower that stops hearing anybody: reads never wait forever.
+/// So does a follower that is cut off: reads never wait forever.
 pub fn a_follower_that_hears_no_leader_fails_its_reads() {
     let mut bench = Bench::follower(&[1]);
     bench.answers(ONE, heartbeat(1, at(1, 1), 1));

@@ -400,7 +400,7 @@ pub fn a_leader_removes_nothing_from_its_log() {
     assert_eq!(bench.raft.role(), RoleName::Leader);
 }
 
-/// Section 5.3: a follower that is behind is brought up to date while the others go on.
+/// Section 5.3: a lagging follower catches up while the others continue.
 pub fn a_follower_that_was_down_catches_up() {
     let mut network = Network::<3>::new(13);
     network.form();

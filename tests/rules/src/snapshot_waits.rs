@@ -64,7 +64,7 @@ pub fn a_follower_without_room_is_not_waited_for() {
 pub fn a_follower_that_is_too_slow_is_waited_for_so_long_and_no_longer() {
     let mut race = Race::new(Habit::Crawls);
     race.until_it_waits();
-    // A round trip counts as a heartbeat at most.
+    // A round trip counts as at most one heartbeat.
     let options = options();
     let trips = u64::from(count(&race.bench)).div_ceil(WINDOW.min(u64::from(CHUNKS)));
     let capacity = u64::from(race.bench.raft.status().log_capacity);
@@ -125,7 +125,7 @@ pub fn chunks_on_their_way_are_seen() {
     let sent = crate::harness::behind::chunks(&mut bench);
     assert_eq!((sent.len(), in_flight(&bench)), (4, (4, 4 * u32::from(CHUNK_BYTES))));
     assert_eq!(bench.raft.status().limits.window_bytes, 4 * u32::from(CHUNK_BYTES));
-    // The first is missing, the two behind it are there.
+    // The first is missing, and the next two have arrived.
     crate::harness::behind::answer(&mut bench, sent[2].0, 1, 0b110);
     assert_eq!(in_flight(&bench), (2, 2 * u32::from(CHUNK_BYTES)));
     // The last one has what is left.

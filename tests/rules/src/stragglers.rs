@@ -11,7 +11,7 @@ use crate::harness::{
     chunk_taken, heartbeat, matched, mismatch,
 };
 
-/// "Commits need nothing from the slow member": they and the heartbeats go on during a transfer.
+/// "Commits need nothing from the slow member": commits and heartbeats continue during a transfer.
 pub fn commits_and_heartbeats_go_on_during_a_transfer() {
     let mut bench = behind(17);
     for round in 0..20 {
@@ -171,7 +171,7 @@ pub fn a_new_leader_sends_its_own_snapshot() {
     assert_eq!(bench.raft.counters().too_far_behind, 1, "a probe came too far back");
 }
 
-/// A leader that steps down sends no chunk any more.
+/// A leader that steps down stops sending chunks.
 pub fn a_deposed_leader_sends_no_chunk() {
     let mut bench = behind(4);
     let first = chunks(&mut bench)[0].0;

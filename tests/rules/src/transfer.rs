@@ -207,7 +207,7 @@ pub fn a_lower_priority_waits_longer_and_not_for_ever() {
         }
         panic!("a node of priority {priority} never campaigns");
     };
-    // The timeout that a process begins with was drawn under the same options.
+    // A process's initial timeout was drawn under the same options.
     assert_eq!([255, 100, 50, 0].map(wait), [30, 30, 45, 60]);
 }
 

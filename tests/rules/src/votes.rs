@@ -187,7 +187,7 @@ pub fn a_pre_vote_for_an_old_term_is_answered_with_the_term() {
 /// gives the candidate time to win.
 pub fn a_granted_vote_restarts_the_election_timeout() {
     let mut bench = Bench::follower(&[1]);
-    // Nobody campaigns before the minimum, so just before it there is no campaign yet.
+    // No node campaigns before the minimum timeout.
     bench.pass(Ticks(ELECTION_MIN.0 - 1));
     bench.answers(ONE, vote(2, at(1, 1)));
     let sent = bench.pass(Ticks(ELECTION_MIN.0 - 1));

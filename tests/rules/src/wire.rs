@@ -501,7 +501,7 @@ impl Datagram {
     }
 }
 
-/// Reads a body behind the header of a sample.
+/// Decodes a body after the header of a sample.
 fn read_body(which: usize, body: &[u8]) -> Result<(), DecodeError> {
     let datagram = Datagram::of(&Header { number: 1, route: route(0) }, &sample(which));
     let mut content = [0; ROOM];

@@ -22,7 +22,7 @@ fn seen(cluster: &Cluster<3>) -> EntryId {
     cluster.third.as_ref().map_or_else(|| cluster.nodes[2].raft().last(), Third::seen)
 }
 
-/// Whether the witness is in an epoch and leads nobody.
+/// Whether the witness is in an epoch and does not lead.
 fn follows(cluster: &Cluster<3>) -> bool {
     match &cluster.third {
         Some(third) => third.epoch() != Epoch(0),
@@ -192,7 +192,8 @@ pub fn a_small_witness_that_has_forgotten_is_replaced() {
     assert!(matches!(cluster.commands(1, session, 1, 4), Some(Told::Applied(_, 4))));
 }
 
-/// Both servers have lost all that they had. The witness alone can elect nobody, so it joins their next epoch.
+/// Both servers have lost their data. The witness alone cannot elect a leader, so it joins their
+/// next epoch.
 pub fn a_small_witness_leaves_an_epoch_that_is_dead() {
     let mut cluster = two_and_small();
     let old = cluster.epoch;

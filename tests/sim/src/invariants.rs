@@ -1,5 +1,5 @@
-//! What must hold after every step of every run, whatever happens. The numbers are those of the
-//! list in docs/design/invariants.md.
+//! The invariants that hold after every step of every run. The numbers are those of
+//! docs/design/invariants.md.
 //!
 //! The chronicle sees all nodes and all disks at once. For each epoch it records the leaders, the
 //! votes, the entries, which entries were committed and in which term, and the machines' state

@@ -5,7 +5,7 @@ use std::sync::mpsc::Receiver;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How long anything may take. Nothing comes near it unless it hangs.
+/// The time limit for any wait. Only a hang comes near it.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Polls a condition, and returns whether it became true within [`PATIENCE`].

@@ -83,7 +83,7 @@ pub struct Cluster {
     /// How long an erase blocks the board, and until when it is blocked, in milliseconds.
     pub erase_time: u64,
     blocked_until: u64,
-    /// What it sends once it is no longer blocked.
+    /// The datagrams that it sends once it is unblocked.
     outgoing: Vec<(SocketAddrV4, Vec<u8>)>,
 }
 

@@ -196,7 +196,7 @@ fn a_node_goes_on_from_its_flash() {
     let options = program.options();
     program.start_with_flash(&options, &mut flash).unwrap();
     let mut expected = 0;
-    // More than the log holds: there is a snapshot, and entries behind it.
+    // More than the log holds, so there is a snapshot with entries after it.
     for number in 1..=12 {
         program.commit_long(number, LOG_BYTES / 5);
         expected += number;

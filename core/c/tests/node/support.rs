@@ -133,7 +133,7 @@ impl Program {
         self.commit_long(number, 8)
     }
 
-    /// The same with a command of this length.
+    /// Like `commit`, with a command of this length.
     pub fn commit_long(&self, number: u64, length: usize) -> (u64, u64) {
         let mut command = number.to_le_bytes().to_vec();
         command.resize(length, 0);

@@ -5,7 +5,7 @@ use coracle_flash::{Flash, FlashError, Ring};
 use crate::nor::{Fault, Nor};
 use crate::script::{IDENTITY, State, Step, act, layout, script};
 
-/// How many ways there are in which the power goes at one step: each leaves other bits.
+/// The number of outcomes tried for a power loss at one step. Each leaves different bits.
 const PATTERNS: u64 = 4;
 
 #[test]
@@ -54,8 +54,8 @@ fn ring<const READ: usize, const WORD: usize, const PAGE: usize>(
     Ring::new(layout, copies * layout.bytes())
 }
 
-/// Runs a script to its end, and looks at each write and each erase what a loss of power there leaves.
-/// How many times the power went.
+/// Runs a script, and checks the result of a power loss at each write and erase. Returns the number
+/// of power losses.
 fn crash_everywhere<const READ: usize, const WORD: usize, const PAGE: usize>(
     nor: &Nor<READ, WORD, PAGE>,
     seed: u64,
@@ -86,7 +86,7 @@ fn crash_everywhere<const READ: usize, const WORD: usize, const PAGE: usize>(
     kills
 }
 
-/// Recovers and goes on, and loses the power at each step of that, too. How many times it went.
+/// Recovers and continues, with a power loss at each step of that too. Returns their number.
 fn recover_everywhere<const READ: usize, const WORD: usize, const PAGE: usize>(
     chip: &Nor<READ, WORD, PAGE>,
     allowed: [&State; 2],

@@ -23,7 +23,7 @@ fn written(seed: u64, count: usize) -> (Chip, State, bool) {
     (chip, state, has_snapshot)
 }
 
-/// Flips each bit, one at a time. How many of them were refused, and how many made no difference.
+/// Flips each bit in turn. Returns how many flips were refused, and how many had no effect.
 fn flip_each((chip, state, _): &(Chip, State, bool)) -> (u64, u64) {
     let (mut refused, mut harmless) = (0, 0);
     for bit in 0..chip.bytes().len() * 8 {

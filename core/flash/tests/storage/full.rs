@@ -1,4 +1,4 @@
-//! What is of a fixed size, when it is full.
+//! Behaviour when a fixed-size area is full.
 
 use coracle::{
     EntryId, HardState, Incarnation, Index, SaveOutcome, Saving, SnapshotName, Staging, Storage,
@@ -38,7 +38,7 @@ fn what_room_promises_there_is_until_it_promises_none() {
         state = state.after(&step);
     }
     assert!(state.entries.len() > 20 && flash.room() < 80);
-    // What is not a command still finds room, and so does each new term.
+    // Entries other than commands still fit, and so does each new term.
     for term in 2..40 {
         let hard = HardState { term: Term(term), ..state.hard.unwrap() };
         let noop = vec![vec![2, 0, u8::try_from(term).unwrap(), 0]];

@@ -12,7 +12,7 @@ use crate::script::{IDENTITY, Picture, State, Step, act, layout, script};
 const PAGE: u32 = 256;
 const PAGES: usize = 32;
 
-/// Opens an image, and goes on with it. Which of the states it holds.
+/// Opens an image and continues from it. Returns which of the states it holds.
 fn open(image: &[u8], allowed: &[State]) -> usize {
     let chip = Nor::<1, 4, 256>::new(PAGES);
     chip.overwrite(image);

@@ -35,7 +35,7 @@ impl Platform for InFlash {
 pub type Alone = Node<InFlash, 1, 1, 1>;
 pub type Failure = NodeError<FlashError<Fault>>;
 
-/// How many commands were applied, and as many bytes beside it as a state may have.
+/// The number of applied commands, padded to the maximum size of a state.
 pub struct Count(pub u64, pub usize);
 
 impl StateMachine for Count {
@@ -66,7 +66,7 @@ impl StateMachine for Count {
     }
 }
 
-/// A node that goes on with what is on the chip. Whether there was a snapshot.
+/// Starts a node from the chip's contents. Also returns whether there was a snapshot.
 fn begin(chip: &Chip, seed: u64, ballast: usize) -> (Alone, bool) {
     let mut flash = Flash::open(chip.clone(), LAYOUT, IDENTITY).unwrap();
     let found = flash.recovered();
@@ -101,7 +101,7 @@ pub fn lead(node: &mut Alone) -> Result<(), Failure> {
     panic!("it never leads");
 }
 
-/// Has commands take effect until there are so many.
+/// Applies commands until their total reaches this count.
 pub fn count_to(node: &mut Alone, count: u64) -> Result<(), Failure> {
     for _turn in 0..40_000 {
         if node.machine().0 == count {
@@ -158,7 +158,7 @@ fn a_node_starts_again_wherever_the_power_goes_in_its_life() {
     assert!(kills > 1000 && snapshots > 500, "{kills} cuts, {snapshots} with snapshots");
 }
 
-/// A command that was told to have taken effect has done so for ever, whenever the power goes.
+/// An acknowledged command survives a power loss at any moment.
 #[test]
 fn a_node_loses_no_command_whenever_the_power_goes() {
     let chip = Chip::with_ecc(PAGES);
@@ -202,7 +202,7 @@ fn commands_wait_while_there_is_no_room_for_a_snapshot() {
     }
     let count = node.machine().0;
     assert!(refused > 500 && count > 20, "{refused} refused, {count} taken");
-    // Started again with a smaller state, it goes on.
+    // It continues after a restart with a smaller state.
     drop(node);
     let (mut node, has_snapshot) = begin(&chip, 2, 0);
     assert!(!has_snapshot);
@@ -211,7 +211,7 @@ fn commands_wait_while_there_is_no_room_for_a_snapshot() {
     count_to(&mut node, count + 500).unwrap();
 }
 
-/// The first write of each start begins a log, so that no torn word is written twice.
+/// The first write after each start opens a new log, so that no torn word is written twice.
 #[test]
 fn two_starts_erase_each_page_of_the_logs_once() {
     let chip = Chip::new(PAGES);
@@ -224,7 +224,7 @@ fn two_starts_erase_each_page_of_the_logs_once() {
     assert!(logs.iter().all(|erases| (49..54).contains(erases)), "{erases:?}");
 }
 
-/// What a command costs in erases, so that the figure of the documentation stays true.
+/// Measures the erases per command, to check the documented figure.
 #[test]
 fn ten_thousand_commands_cost_each_page_two_hundred_erases() {
     let chip = Chip::new(PAGES);

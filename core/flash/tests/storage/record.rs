@@ -13,7 +13,7 @@ type Chip = Nor<1, 4, 256>;
 type Store<const READ: usize, const WORD: usize, const PAGE: usize> =
     LastRecord<Nor<READ, WORD, PAGE>, 56>;
 
-/// How many ways there are in which the power goes at one step.
+/// The number of outcomes tried for a power loss at one step.
 const PATTERNS: u64 = 4;
 
 /// Another one for each number, with zeros and ones in it.
@@ -38,14 +38,14 @@ fn open<const READ: usize, const WORD: usize, const PAGE: usize>(
     LastRecord::open(chip.clone(), range::<PAGE>(pages), IDENTITY).unwrap()
 }
 
-/// What is found, if anything is.
+/// The stored record, if there is one.
 fn look(chip: &Chip, pages: usize) -> Result<Option<Record>, FlashError<Fault>> {
     let store = LastRecord::open(chip.clone(), range::<256>(pages), IDENTITY);
     store.map(|(_, record)| record)
 }
 
-/// Writes so many records, with a restart now and then, and looks at each step what a loss of power leaves.
-/// There it goes on, and the power goes once more.
+/// Writes records with occasional restarts, and checks the result of a power loss at each step. It
+/// then continues from that result, and loses power again.
 fn crash<const READ: usize, const WORD: usize, const PAGE: usize>(
     chip: &Nor<READ, WORD, PAGE>,
     count: u8,
@@ -67,7 +67,7 @@ fn crash<const READ: usize, const WORD: usize, const PAGE: usize>(
             let (mut store, found) = open(&once, pages);
             assert!(found == last || found == Some(record(number)), "{number}: {found:?}");
             kept += usize::from(found != last);
-            // What a witness has been told is what it is told from then on.
+            // Once a witness has read a record, later reads return the same one.
             let mut chips = once.take_cuts();
             chips.push(once.copy());
             for chip in chips {
@@ -102,7 +102,7 @@ fn no_record_is_lost_when_torn_words_cannot_be_read() {
     crash(&Nor::<1, 32, 512>::with_ecc(3), 40);
 }
 
-/// A chip on which so many records were written, and the last one.
+/// A chip with this many records written, and the last record.
 fn written(count: u8, pages: usize) -> Chip {
     let chip = Chip::new(pages + 1);
     let (mut store, _) = open(&chip, pages);
@@ -127,7 +127,7 @@ fn a_damaged_record_is_refused_and_never_replaced_by_an_older_one() {
             match look(&damaged, pages) {
                 Ok(found) => {
                     assert_eq!(found, Some(last), "bit {bit}");
-                    // It goes on, whatever was hit.
+                    // It continues, whichever bit was damaged.
                     let (mut store, _) = open(&damaged, pages);
                     store.write(&record(99)).unwrap();
                     assert_eq!(look(&damaged.copy(), pages), Ok(Some(record(99))), "bit {bit}");
@@ -145,7 +145,7 @@ fn a_damaged_record_is_refused_and_never_replaced_by_an_older_one() {
         damage(&written(count, 2), 2, record(count));
     }
     damage(&written(12, 3), 3, record(12));
-    // The fourth record begins another page.
+    // The fourth record starts a new page.
     let before = written(3, 2);
     let (mut store, _) = open(&before, 2);
     before.watch(2);
@@ -156,7 +156,7 @@ fn a_damaged_record_is_refused_and_never_replaced_by_an_older_one() {
     }
 }
 
-/// Half of a mark's bits may be programmed. What it was taken for stays so, even if one of them flips.
+/// Half of a mark's bits may be programmed. Its interpretation must not change, even if one flips.
 #[test]
 fn a_record_whose_mark_was_being_written_is_written_anew() {
     let chip = Chip::new(3);
@@ -187,7 +187,7 @@ fn a_record_whose_mark_has_faded_is_not_replaced_by_an_older_one() {
         let (before, chip) = (written(count - 1, 2), written(count, 2));
         let bytes = chip.bytes();
         let at = bytes.windows(56).position(|window| window == record(count)).unwrap();
-        // The mark stands before the sum.
+        // The mark precedes the checksum.
         assert_eq!(bytes[at - 8..at - 4], [0; 4]);
         ((at - 8) * 8..(at - 4) * 8).for_each(|bit| chip.flip(bit));
         assert_ne!(look(&before, 2), Ok(Some(record(count))));
@@ -230,7 +230,7 @@ fn pages_of_others_are_refused() {
     assert_eq!(chip.steps(), 0);
 }
 
-/// A life is one or the other for ever, also where a firmware has been replaced.
+/// An incarnation never changes its kind, even if the firmware is replaced.
 #[test]
 fn a_witness_and_a_member_refuse_each_others_flash() {
     let (page, pages) = (256, 32);

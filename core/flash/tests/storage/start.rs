@@ -16,7 +16,7 @@ fn options() -> Options {
     Options::new(IDENTITY.cluster, IDENTITY.id, Timing::from_heartbeat(Ticks(10)))
 }
 
-/// Starts the node of these options, whose state has so many bytes beside its count.
+/// Starts a node with these options, and this many bytes of padding in its state.
 fn start<'n>(
     place: &'n mut Place,
     (chip, layout): (&Chip, Layout),

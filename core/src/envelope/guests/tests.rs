@@ -12,7 +12,7 @@ const ADDRESSES: u8 = 5;
 const SALTS: u8 = 12;
 
 fn salt(name: u8) -> Salt {
-    // What follows the first half decides nothing.
+    // Only the first half matters.
     [[name; 8], [name.wrapping_mul(57); 8]].concat().try_into().unwrap()
 }
 

@@ -109,7 +109,7 @@ fn append<M: Memory>(log: &mut Log<M>, model: &mut Model, random: &mut Random) -
     }
 }
 
-/// Sends both a run that starts anywhere, repeats what is there, and then goes on or conflicts.
+/// Sends both a run that starts anywhere, repeats existing entries, and then extends or conflicts.
 fn extend<M: Memory>(log: &mut Log<M>, model: &mut Model, random: &mut Random) -> [bool; 3] {
     let count = u64::try_from(model.entries.len()).unwrap();
     let (base, end) = (model.base.index.0, model.last().index.0);

@@ -58,7 +58,7 @@ fn a_witness_leaves_an_epoch_when_two_rounds_have_shown_that_nobody_is_in_it() {
     let one_stays = [(LEADER, inside(LATER)), (OTHER, inside(IN))];
     let other_ids = [(LEADER, inside(LATER)), (OTHER, Standing::OtherIds)];
     let one_is_silent = [(LEADER, inside(LATER))];
-    // Answers to each round, and whether it has left behind them.
+    // The answers to each round, and whether the witness leaves after them.
     for (case, (rounds, has_left)) in [
         (&[&gone[..]][..], false),
         (&[&gone, &gone], true),
@@ -152,7 +152,7 @@ fn only_those_that_have_not_answered_are_asked_again() {
         witness.tick(Ticks(300));
         assert_eq!(questions(&mut witness), [(OTHER.id, nonce)]);
     }
-    // What was said long ago may not be so any more.
+    // Old answers may no longer be true.
     witness.tick(Ticks(300));
     let asked = questions(&mut witness);
     assert!(asked.len() == 2 && asked.iter().all(|(_, new)| *new != nonce), "{asked:?}");

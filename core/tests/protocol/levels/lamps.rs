@@ -38,7 +38,7 @@ pub struct Lamps {
     ending: Option<u64>,
     /// All moments, in order.
     pub moments: Vec<Moment>,
-    /// How many times it was told that its node leads.
+    /// The number of notifications that its node leads.
     pub offices: usize,
 }
 

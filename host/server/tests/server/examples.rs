@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::process::Command;
 
-/// What an example prints.
+/// Runs an example, and returns its output.
 fn run(name: &str) -> String {
     let ended = Command::new(crate::built::example(name)).output().unwrap();
     let errors = String::from_utf8_lossy(&ended.stderr);

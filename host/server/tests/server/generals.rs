@@ -58,7 +58,7 @@ impl General {
         panic!("no line is\n{line}\nbut there are\n{}", before.join("\n"));
     }
 
-    /// What curl prints: the answer, and its status behind it.
+    /// The output of curl: the body, followed by the status.
     fn curl(&self, arguments: &[&str], path: &str) -> String {
         let ran = Command::new("curl")
             .args(["--silent", "--max-time", "15", "--write-out", "%{http_code}"])
@@ -69,7 +69,7 @@ impl General {
         String::from_utf8(ran.stdout).expect("a text")
     }
 
-    /// How it ends by itself, and what it says of that.
+    /// Waits for it to exit, and returns its status and message.
     fn end(mut self) -> (Option<i32>, String) {
         let mut errors = String::new();
         let mut stderr = self.child.stderr.take().expect("its errors");
@@ -120,7 +120,7 @@ fn a_leader_that_is_told_to_follow_stops() {
     let start = format!("node=0 state=   LEADER: Start on port {first} ...");
     assert_eq!(leader.prints(&start), [""; 0]);
     leader.prints("node=0 state=   LEADER: Node 1 is down");
-    // Nobody is there to agree.
+    // No other general is running.
     leader.prints("Attack at midnight");
     leader.prints("Attack failed");
     assert_eq!(leader.curl(&[], "/vote"), "no200");
@@ -164,7 +164,7 @@ fn two_generals_agree_by_raft_and_no_heartbeat_from_outside_stops_a_leader() {
     assert_eq!(one.curl(&["--data", "midnight"], "/attack"), "200");
     zero.prints("Attack at midnight");
     assert_eq!(zero.curl(&[], "/vote"), "no200");
-    // One general alone agrees with nobody.
+    // One general alone cannot reach agreement.
     drop(zero);
     assert!(one.curl(&["--data", "dawn"], "/attack").ends_with("503"));
     one.prints("Attack failed");

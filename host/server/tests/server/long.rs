@@ -1,5 +1,5 @@
-//! What takes its time at a member while that serves others: queries that wait for news, and snapshots of
-//! large states.
+//! Long operations during which a member keeps serving: waiting queries, and snapshots of large
+//! states.
 
 mod snapshots;
 mod waiting;

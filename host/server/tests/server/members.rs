@@ -196,7 +196,8 @@ fn members_that_have_swapped_their_addresses_are_told_apart() {
         members[place].kill();
         members[place].wait().unwrap();
     }
-    // As containers do that are started again in another order. The first member was told the old ones.
+    // This happens to containers that restart in another order. The first member has the old
+    // addresses.
     let swapped = [ports[0], ports[2], ports[1]];
     (members[1], members[2]) = (start(&swapped, 1), start(&swapped, 2));
     for (place, member) in members.iter().enumerate() {
@@ -271,7 +272,7 @@ fn a_member_joins_is_seen_and_learns_that_it_was_removed() {
     let (tell, told) = channel();
     members[0].watch(move |view| {
         let voters = view.members.iter().filter(|member| member.part == Part::Voter).count();
-        // Nobody listens any more once it has seen four.
+        // The receiver is dropped after four.
         let _told = tell.send(if view.is_committed { voters } else { 0 });
     });
     let servers = ports.map(|port| loopback(port).to_string()).join(",");

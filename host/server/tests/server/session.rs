@@ -91,7 +91,7 @@ fn a_session_neither_reads_nor_writes_another_cluster_at_a_members_address() {
         session.change::<u8>([5]).unwrap_err();
         assert_eq!((world.state().index, ports(&session)), (index, vec![3, 2]));
 
-        // It is the same cluster, formed anew, once the given server has joined it.
+        // It is the same cluster, formed again, once the given server has joined it.
         world.state().nodes.values_mut().for_each(|node| node.epoch = Epoch(8));
         let is_told = read(&mut session).is_err_and(|it| it.why().contains("formed again"));
         assert_eq!(is_told, was_in_use);

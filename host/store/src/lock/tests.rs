@@ -74,7 +74,7 @@ fn token(contender: &Contender, now: Duration) -> u64 {
 fn the_first_that_comes_is_served_first_though_the_line_has_many_pages() {
     let mut cluster = Cluster::new(STANDARD_CAPACITY);
     let mut all: Vec<_> = (0..60).map(|random| contender("a lock", random * 7919)).collect();
-    // One after the other stands in line.
+    // The contenders queue one after another.
     for place in 0..all.len() {
         let stands = |stand: &LockStatus| !matches!(stand, LockStatus::Coming);
         until(&mut cluster, &mut all[place..=place], stands);
@@ -132,7 +132,8 @@ fn a_place_that_has_vanished_is_taken_anew_and_a_lock_is_lost() {
     assert!(holds(&both[1].stand(cluster.now)));
 }
 
-/// After each number of questions the cluster loses everything, or a survivor goes on with the keys alone.
+/// After each number of requests, the cluster loses everything, or a survivor continues with only
+/// the keys.
 #[test]
 fn a_cluster_that_was_formed_anew_grants_nothing_while_a_holder_may_count_on_it() {
     for (span, keeps_keys) in [(SPAN, false), (SPAN, true), (LONG, false), (LONG, true)] {
@@ -225,7 +226,7 @@ fn tokens_grow_across_a_recovery_though_all_clocks_were_reset() {
     }
 }
 
-/// A short lock opens all locks of an epoch, when somebody may still count on a long one from before.
+/// A short lock opens all locks of an epoch, while a holder may still rely on an earlier long one.
 #[test]
 fn a_long_lock_stays_closed_for_its_span_though_short_ones_are_open() {
     let mut cluster = Cluster::new(STANDARD_CAPACITY);

@@ -1,4 +1,4 @@
-//! What a client has kept from one cluster, sent to its successor, which hands out the same indexes.
+//! Versions and leases from one cluster, sent to its successor, which reuses the same indexes.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use super::{put, transact};
 use crate::kit::Cluster;
 use crate::web::{ask, get};
 
-/// What a client keeps.
+/// The values that a client keeps.
 struct Kept {
     nodes: Cluster,
     index: Value,

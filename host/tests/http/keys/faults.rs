@@ -1,4 +1,4 @@
-//! What clients are told when nodes fail: nothing happened, or the outcome is unknown.
+//! The responses when nodes fail: nothing happened, or the outcome is unknown.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -9,8 +9,8 @@ use coracle_udp::Stopwatch;
 use crate::kit::{Cluster, PATIENCE, Signal, eventually};
 use crate::web::{Answer, ask, get};
 
-/// Sets a key that nobody else sets, and goes on as the answers say until it is done. `asked` counts the requests
-/// whose outcome was unknown.
+/// Sets a private key, retrying as the responses advise until it succeeds. `asked` counts the
+/// requests whose outcome was unknown.
 fn set_once(at: &[SocketAddr], key: &str, value: &str, asked: &mut u32) {
     let begun = Instant::now();
     let request = format!("PUT /v1/kv/{key}?if-absent");

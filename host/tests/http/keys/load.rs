@@ -8,7 +8,7 @@ use super::threads;
 use crate::kit::{Cluster, STEADY};
 use crate::web::{ask, get};
 
-/// Has each of `clients` threads set a key to values of this length, and read it back.
+/// Runs `clients` threads, each of which sets a key to values of this length and reads it back.
 fn write_and_read(at: SocketAddr, clients: u8, rounds: u8, bytes: usize) {
     thread::scope(|scope| {
         for client in 0..clients {

@@ -11,7 +11,7 @@ use super::{put, threads, transact};
 use crate::kit::{Cluster, PATIENCE, STEADY, eventually};
 use crate::web::{ask, get};
 
-/// A client that is told of changes.
+/// A client that watches for changes.
 pub struct Watcher {
     lines: BufReader<TcpStream>,
     /// The id of the last event, as a browser keeps it.

@@ -65,7 +65,7 @@ impl Browser {
         self.develop("Emulation.setDeviceMetricsOverride", &size);
     }
 
-    /// What these lines of JavaScript return.
+    /// Runs this JavaScript, and returns its result.
     pub fn run(&self, script: &str) -> Value {
         self.call("POST", "execute/sync", &json!({ "script": script, "args": [] }))
     }
@@ -106,7 +106,7 @@ impl Browser {
         found.as_array().unwrap().iter().map(name).collect()
     }
 
-    /// What the browser complains about.
+    /// The browser's error messages.
     pub fn complaints(&self) -> Vec<Value> {
         let lines = self.call("POST", "se/log", &json!({ "type": "browser" }));
         let is_bad = |line: &&Value| line["level"] == "SEVERE" || line["level"] == "WARNING";

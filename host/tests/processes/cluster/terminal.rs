@@ -19,7 +19,7 @@ struct Terminal {
     child: Child,
     keys: File,
     shown: Arc<Mutex<String>>,
-    /// How much of what was shown was expected.
+    /// The length of the output that has been matched.
     seen: usize,
 }
 

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::kit::{CALM, Cluster, Process, STEADY, Signal};
 
-/// What `strace` makes of the syncs of files of a process; it goes with its guard.
+/// Injects faults into a process's file syncs with `strace`, until the guard is dropped.
 ///
 /// None where there is no such program, or it may not look at a process: why is printed.
 fn inject(id: u32, what: &str) -> Option<Process> {
@@ -79,7 +79,7 @@ fn a_leader_with_a_slow_disk_goes_on_leading_while_it_takes_a_snapshot() {
     let mut sum = 5;
     while saved(&nodes.status_of(leader)) == saved(&before) {
         assert!(sum < 3000, "no snapshot was taken");
-        // Where the log is full meanwhile a client waits.
+        // A client waits while the log is full.
         nodes.done(&["--timeout", "60s", "add", "1"]);
         sum += 1;
     }

@@ -64,8 +64,8 @@ fn a_full_disk_refuses_commands_serves_reads_and_takes_commands_when_there_is_ro
     let busy_at = |place| nodes.status_of(place)["counters"]["busy"].as_u64().unwrap();
     assert!((0..3).any(|place| busy_at(place) > 0), "it was not for want of room");
 
-    // Who has written entries in batches has more room left. It may take commands when it leads, and these are
-    // committed, or wait for room elsewhere.
+    // A node that wrote entries in batches has more space left. As leader it may accept commands,
+    // which are committed or wait for space on other nodes.
     let mut not_set = Vec::new();
     let mut numbers = 0..;
     let mut set = || {
@@ -212,7 +212,7 @@ fn up_to_date(nodes: &Cluster) -> Vec<usize> {
     places.expect("a majority has applied the same")
 }
 
-/// Reads the last key, and each of so many before it.
+/// Reads the last key, and this many keys before it.
 #[track_caller]
 fn check_some(nodes: &Cluster, place: usize, keys: &[String], value: &str, each: usize) {
     let server = nodes.server(place);
@@ -224,5 +224,5 @@ fn check_some(nodes: &Cluster, place: usize, keys: &[String], value: &str, each:
 
 /// A log that soon needs a snapshot.
 const SMALL: &[&str] = &["--log-bytes", "64KiB", "--log-entries", "256"];
-/// What each file system has left at first.
+/// The initial free space of each file system.
 const LEFT: usize = 320 << 10;

@@ -11,11 +11,11 @@ use rand_core::{Rng, SeedableRng};
 
 use crate::kit::{Cluster, SetOnDrop, client, eventually, run};
 
-/// What is known of each operation, by its number.
+/// The known outcome of each operation, by its number.
 struct Ledger {
     servers: String,
     begun: AtomicUsize,
-    /// How many may begin so far.
+    /// The number of operations that may start so far.
     allowed: AtomicUsize,
     acknowledged: AtomicUsize,
     outcomes: Mutex<Vec<(usize, Outcome)>>,
@@ -43,7 +43,7 @@ impl Ledger {
         }
     }
 
-    /// A client that begins one operation after another.
+    /// A client that runs operations in sequence.
     fn keep(&self) {
         while !self.is_over.load(Ordering::Relaxed) {
             let number = self.begun.fetch_add(1, Ordering::Relaxed);
@@ -175,7 +175,7 @@ fn check(nodes: &mut Cluster, outcomes: &[(usize, Outcome)]) {
     assert!(acknowledged(true) >= 20 && acknowledged(false) >= 150, "{outcomes:?}");
 }
 
-/// Has a node lead, so that it is the one that answers.
+/// Makes a node the leader, so that it answers.
 #[track_caller]
 fn check_keys(nodes: &Cluster, place: usize, outcomes: &[(usize, Outcome)]) {
     nodes.hand_to(place);

@@ -73,7 +73,7 @@ impl Clients {
         Self { holder, standby, watch, keeper, _folder: folder }
     }
 
-    /// Checks that all still work, once a lease that nobody renews from now on has expired.
+    /// Checks that all still work after a lease that is no longer renewed would have expired.
     fn expect_unharmed(&mut self, options: &[&str]) {
         let client = |words: &[&str]| run(&[&["client"], options, words].concat());
         let lease = client(&["lease", "grant", "10s"]).output;

@@ -152,7 +152,7 @@ fn on_loss_runs_at_the_start_only_if_an_earlier_holder_has_missed_it() {
     let words = ["ip", "--on-gain", gain, "--on-loss", loss];
     let mut first = locks.start_hold(&words);
     let gained = first.line();
-    // As a service manager does: nobody is left to run the hook.
+    // Like a service manager, kill everything, so no process is left to run the hook.
     let [reaper, guard] = [child(first.id()), guard(&first)];
     first.signal(Signal::STOP);
     let is_stopped = |id| fs::read_to_string(format!("/proc/{id}/status")).unwrap().contains("\tT");

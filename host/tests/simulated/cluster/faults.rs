@@ -1,4 +1,4 @@
-//! What the prompt does to nodes and to the network between them.
+//! The prompt's commands for node and network faults.
 
 use super::*;
 use crate::os::Instant;
@@ -104,7 +104,7 @@ fn nodes_that_all_start_again_form_a_new_cluster_which_knows_nothing() {
         answer(&mut cluster, &format!("restart {id}"), &blank);
     }
     answer(&mut cluster, "restart 3", "restarted node 3: it takes part; node ");
-    // Each is told once: who reads, and who has a session.
+    // The reader and the session are each notified once.
     let anew = "the cluster was formed again and has lost some or all of its data";
     cluster.send("get");
     cluster.expect_error(&format!("refused: {anew}; "));
@@ -126,7 +126,7 @@ fn a_leader_that_is_paused_is_replaced_and_follows_when_it_goes_on() {
     answer(&mut cluster, "add 4", "committed: add 4 ");
     cluster.send(&format!("pause {old}"));
     cluster.expect_error(&format!("refused: node {old} is already paused; nothing happened\n"));
-    // What is done to the network reaches a paused node too.
+    // Network faults apply to a paused node too.
     answer(&mut cluster, &format!("partition {old}"), &format!("cut: {old} | "));
     let healed = "healed: nothing is cut, lost, doubled or delayed; still paused: ";
     answer(&mut cluster, "heal", &format!("{healed}{old}; node "));
@@ -183,7 +183,7 @@ fn doubled_and_delayed_datagrams_have_each_command_take_effect_once() {
     for _ in 0..20 {
         answer(&mut cluster, "add 1", "committed: add 1 ");
     }
-    // Each takes a round trip, of two milliseconds at least.
+    // Each takes a round trip of at least two milliseconds.
     assert!(start.elapsed().as_millis() >= 40, "{:?}", start.elapsed());
     answer(&mut cluster, "get", "20");
     answer(&mut cluster, "heal", "healed: ");

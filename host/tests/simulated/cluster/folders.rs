@@ -1,4 +1,4 @@
-//! Where the nodes of a cluster keep themselves.
+//! The data directories of a cluster's nodes.
 
 use super::*;
 use crate::simulated::kit::{Folder, Process, eventually};

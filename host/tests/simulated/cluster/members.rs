@@ -107,7 +107,7 @@ fn a_node_joins_on_the_side_of_the_leader_and_one_that_hears_nothing_is_ended() 
     assert_ne!(old, next);
     let removed = answer(&mut cluster, &format!("remove {old}"), "removed: node ");
     assert!(removed.contains("; it was ended; node "), "{removed}");
-    // Nobody is left on the other side.
+    // No node is left on the other side.
     let rows = table(&mut cluster, 3);
     assert!(rows.iter().all(|row| !row.contains("cut off")), "{rows:?}");
     answer(&mut cluster, "pause 4", "paused node 4: ");

@@ -1,4 +1,4 @@
-//! How a cluster comes to its ports and to its first leader.
+//! How a cluster gets its ports and its first leader.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ fn the_prompt_waits_for_an_election_as_slow_as_requested() {
     assert_ne!(leader(&killed), subject(&killed));
     assert!(start.elapsed() > Duration::from_secs(4), "{:?}", start.elapsed());
 
-    // The survivor takes that long to notice that it leads nobody.
+    // The survivor takes this long to notice that it has no followers.
     let (survivor, follower) = (leader(&killed), 6 - leader(&killed) - subject(&killed));
     answer(&mut cluster, &format!("kill {follower}"), "killed node ");
     answer(&mut cluster, &format!("recover {survivor}"), "recovered: ");

@@ -1,4 +1,4 @@
-//! Directories that are not as they were left, or that somebody else uses.
+//! Directories that are damaged, or in use by another process.
 
 use std::fs;
 use std::os::unix::fs::FileExt;

@@ -1,4 +1,4 @@
-//! A majority is gone for ever, and one node goes on with what its directory holds.
+//! A majority is lost for good, and one node continues from its directory.
 
 use std::fs;
 
@@ -41,7 +41,7 @@ fn a_survivor_is_a_cluster_of_its_own_and_others_join_it() {
     assert_ne!(cluster.inspect(2)["epoch"], now["epoch"]);
     cluster.start(2);
     assert_eq!(cluster.done(&["get"]), "6");
-    // The others begin anew with empty directories.
+    // The others restart with empty directories.
     for place in [0, 1] {
         cluster.start(place);
         cluster.until(place, "blank", |status| status["role"] == "blank");

@@ -1,4 +1,4 @@
-//! What a node with a disk logs about its votes.
+//! A durable node's log messages about its votes.
 
 use serde_json::Value;
 

@@ -34,7 +34,7 @@ fn a_cluster_without_disks_recovers_from_any_session_once_all_nodes_restart() {
     for verb in ["kill", "restart"] {
         user.nodes().iter().for_each(|(id, _)| drop(user.ask(&format!("{verb} {id}"))));
     }
-    // Each of the prompt's two sessions is told once that the cluster is new.
+    // Each of the prompt's two sessions is notified once that the cluster is new.
     user.ask("get");
     user.add();
     user.repair();

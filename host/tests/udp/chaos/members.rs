@@ -8,10 +8,10 @@ use super::disks::Disks;
 use crate::kit::Process;
 use crate::kit::relayed::{NODES, Relayed};
 
-/// Who is a member, or on the way.
+/// The current and joining members.
 pub struct Members {
     pub all: BTreeSet<usize>,
-    /// What is under way.
+    /// The change in progress.
     pub change: Option<(Change, usize)>,
     /// The latest version of the configuration that was seen before: an answer may be old.
     version: u64,
@@ -62,7 +62,7 @@ impl Members {
         }
     }
 
-    /// Goes on with what is under way. What it was, once it is done.
+    /// Continues the change in progress, and returns its description once it is done.
     pub fn go_on(&mut self, cluster: &Relayed) -> Option<(Change, usize)> {
         let (change, place) = self.change?;
         if self.asking.as_mut().is_some_and(Process::is_running) {
@@ -114,7 +114,7 @@ fn is_done(change: Change, place: usize, listed: &Value, cluster: &Relayed) -> b
 const LEAST: usize = 3;
 const MOST: usize = 5;
 
-/// What `coracle` says, not through the relay, if it has an answer in time.
+/// The output of `coracle`, bypassing the relay, if it gets an answer in time.
 fn ask_within(limit: &str, arguments: &[&str]) -> Option<Value> {
     let mut process = Process::start(&[arguments, &["--json", "--timeout", limit]].concat());
     let is_answered = process.status().success();

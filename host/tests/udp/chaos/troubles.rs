@@ -1,4 +1,4 @@
-//! What happens to the network, to processes, disks and members, as a seed has drawn it.
+//! Seeded faults of the network, processes, disks and members.
 
 use std::fmt::{self, Display, Formatter};
 use std::thread;
@@ -24,7 +24,7 @@ enum Trouble {
     Full(usize),
 }
 
-/// A full disk lasts for so many rounds longer.
+/// The remaining rounds of a full disk.
 const FULL: u64 = 6;
 
 /// A cluster in trouble.
@@ -168,7 +168,7 @@ impl Troubles {
         }
     }
 
-    /// Has all ways lose as many datagrams, and those that are cut lose all.
+    /// Sets the same loss on all links, and total loss on those that are cut.
     fn treat(&self, faults: Faults) {
         let relay = &self.cluster.relay;
         relay.set_among(&(0..relay.ends()).collect::<Vec<_>>(), faults);
@@ -222,8 +222,8 @@ impl Troubles {
         });
     }
 
-    /// A node ends by itself only when it is no longer a member, or when it has asked the others for too long to
-    /// take it in. Then it is started again.
+    /// A node exits on its own only if it was removed, or has waited too long to be admitted. It is
+    /// then restarted.
     fn check_processes(&mut self) {
         for place in self.members() {
             let is_killed = self.all.iter().any(|(trouble, _)| *trouble == Trouble::Killed(place));

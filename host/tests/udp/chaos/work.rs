@@ -1,4 +1,4 @@
-//! What clients do meanwhile, and what is known of it.
+//! The clients' workload during the faults, and its history.
 
 use std::fmt::{self, Display, Formatter};
 use std::sync::Mutex;
@@ -27,7 +27,7 @@ pub struct Work {
 }
 
 impl Work {
-    /// Has clients at work while `trouble` happens.
+    /// Runs clients during `trouble`.
     pub fn keep(&self, seed: u64, clients: Vec<Client>, trouble: impl FnOnce()) {
         thread::scope(|scope| {
             for (place, client) in clients.into_iter().enumerate() {
@@ -102,7 +102,7 @@ impl Worker<'_> {
             // The integer has room for 1365 of them.
             0..8 if value < 10_000 => self.add(),
             0..12 => {
-                // So that logs and disks fill. Nobody reads it.
+                // Fills the logs and disks. It is never read.
                 let name = format!("long{key}");
                 let _answered = self.client.put(name.as_bytes(), &[b'v'; 1000], LIMIT);
             }

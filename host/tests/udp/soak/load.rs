@@ -11,7 +11,7 @@ use rand_core::{Rng, SeedableRng};
 
 pub const CLIENTS: usize = 5;
 
-/// What clients have done.
+/// The clients' progress.
 #[derive(Default)]
 pub struct Load(AtomicU64);
 
@@ -33,7 +33,7 @@ impl Load {
         while !is_over.load(Ordering::Relaxed) {
             let mut client = clients();
             for _ in 0..SESSION {
-                // What was missed is not made up for.
+                // Missed operations are skipped.
                 due = (due + PAUSE).max(Instant::now());
                 thread::sleep(due.saturating_duration_since(Instant::now()));
                 if is_over.load(Ordering::Relaxed) {
@@ -50,7 +50,7 @@ impl Load {
 struct Worker {
     place: usize,
     random: ChaCha8Rng,
-    /// What each of its own keys has at least: values only grow, and nobody else sets them.
+    /// A lower bound for each of its keys: values only grow, and no other client sets them.
     kept: [u64; KEYS],
     next: u64,
 }
@@ -103,7 +103,7 @@ impl Worker {
 
 /// A hundred operations a second, of each client.
 const PAUSE: Duration = Duration::from_millis(10);
-/// How many operations a session has.
+/// The number of operations per session.
 const SESSION: usize = 5000;
 const KEYS: usize = 500;
 const LIMIT: Duration = Duration::from_secs(10);

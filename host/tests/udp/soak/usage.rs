@@ -1,4 +1,4 @@
-//! What a node uses, as Linux says.
+//! A node's resource usage, as Linux reports it.
 
 use std::fmt::{self, Display, Formatter};
 use std::fs;
@@ -10,7 +10,7 @@ use coracle_udp::Growth;
 #[derive(Default)]
 pub struct Used([Growth; KINDS.len()]);
 
-/// What is measured, and how much more it may be later without a meaning.
+/// The measurements, and the growth of each that counts as noise.
 const KINDS: [(&str, u64); 5] = [
     ("memory in KiB", 512),
     ("descriptors", 2),
@@ -38,7 +38,7 @@ impl Used {
         self.0.iter_mut().zip(all).for_each(|(growth, sample)| growth.push(sample));
     }
 
-    /// What still grew after the first quarter of the time.
+    /// The measurements that still grew after the first quarter of the run.
     pub fn growing(&self) -> Vec<&'static str> {
         let grows = self.0.iter().zip(KINDS).filter(|(growth, (_, slack))| growth.goes_on(*slack));
         grows.map(|(_, (name, _))| name).collect()

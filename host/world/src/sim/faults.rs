@@ -160,7 +160,7 @@ impl Sim {
         self.net().network.weather = weather;
     }
 
-    /// Delivers bytes that nobody sent.
+    /// Delivers forged bytes.
     pub fn send_garbage(&self, id: u32) {
         let (bytes, to) = (self.net().network.garbage(), self.address(id));
         self.machine(id).receive(SocketAddr::from(([10, 2, 0, 1], 9)), to, bytes);

@@ -1,5 +1,5 @@
-//! What an emulated board has in place of its own: its settings are words that the emulator was started with,
-//! its flash is a file, and its random numbers are the host's.
+//! Stand-ins for an emulated board: its settings are the emulator's arguments, its flash is a file,
+//! and its random numbers come from the host.
 
 use core::{ffi::CStr, fmt::Debug, net::SocketAddrV4, str::FromStr};
 
@@ -16,12 +16,12 @@ use semihosting::{
     process::exit,
 };
 
-/// What a board is told: `3 127.0.0.1:9003 FLASH KEY 1=10.0.2.2:9001 2=10.0.2.2:9002`. The key is `plain`, or as in a
-/// file of `coracle key`.
+/// A board's settings: `3 127.0.0.1:9003 FLASH KEY 1=10.0.2.2:9001 2=10.0.2.2:9002`. The key is
+/// `plain`, or as in a file from `coracle key`.
 pub struct Settings {
     /// The id of its member.
     pub id: NodeId,
-    /// Where the others reach it.
+    /// The address at which the others reach it.
     pub address: SocketAddrV4,
     /// The other members, and where it reaches them.
     pub peers: Vec<(NodeId, SocketAddrV4), 4>,

@@ -1,8 +1,8 @@
 //! The network card of the LM3S6965, as QEMU emulates it: a device for smoltcp.
 //!
-//! Both of its queues are read and written through one register, a word at a time. A frame that has arrived
-//! begins with two bytes that count it, themselves and its checksum; one that is to leave, with two that count
-//! what follows its own header.
+//! Both queues are accessed through one register, a word at a time. A received frame starts with a
+//! two-byte length that includes itself and the checksum. An outgoing frame starts with the length
+//! of its payload.
 
 use cortex_m::{interrupt::InterruptNumber, peripheral::NVIC};
 use smoltcp::{
@@ -161,7 +161,7 @@ const HEADER_BYTES: usize = 14;
 const CHECKSUM_BYTES: usize = 4;
 const WORD_BYTES: usize = 4;
 
-/// Where the card's registers are, and their places from there.
+/// The base address of the card's registers, and their offsets.
 const CARD: usize = 0x4004_8000;
 const EVENTS: usize = 0x00;
 const WAKE_FOR: usize = 0x04;

@@ -39,7 +39,8 @@ const CLUSTER: ClusterId = ClusterId(u64::from_le_bytes(*b"coracle\0"));
 /// It counts microseconds as servers do, so that `coracle status` shows the right spans.
 const MILLISECOND: Ticks = Ticks(1000);
 
-/// What all members begin with. The servers have room for it, and this board for what they then agree on.
+/// The initial state of all members. The servers have room for it, and this board for the limits
+/// that they then agree on.
 const FIRST_CAPACITY: Capacity = Capacity { keys: 1 << 16, bytes: 56 << 20 };
 
 /// Room for 2 KiB in 32 keys, which clients can ask for if they have at most 160 bytes.
@@ -79,7 +80,7 @@ fn main() -> ! {
     serve(member, (network, Peers(peers), key), Clock::start(peripherals.SYST), buffer)
 }
 
-/// The member goes on from its flash, or is new if that is empty.
+/// The member resumes from its flash, or starts blank if that is empty.
 #[inline(never)]
 fn set_up(
     (id, address): (NodeId, SocketAddrV4),
@@ -122,7 +123,7 @@ fn serve(
         for _datagram in 0..8 {
             let Some((from, text)) = network.receive(buffer) else { break };
             let datagram = &buffer[text];
-            // What is dropped is counted in the member's status.
+            // The member's status counts dropped datagrams.
             if member.step(from, datagram).is_ok()
                 && let Some(id) = member.raft().sender(datagram)
             {

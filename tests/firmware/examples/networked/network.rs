@@ -27,18 +27,18 @@ pub struct Network {
     now: Instant,
 }
 
-/// A socket for one receiver at a time. A datagram waits in it until it is known which card has the address, and
-/// if that machine is off, it waits for ever.
+/// A socket for one receiver at a time. A datagram waits in it until ARP resolves the address,
+/// which never happens if that machine is off.
 struct Departures {
     socket: SocketHandle,
     to: Option<SocketAddrV4>,
     used_at: Instant,
 }
 
-/// How many receivers have a socket at one time: those that are off must leave one to the others.
+/// The number of sockets. Receivers that are off must leave one free for the others.
 const RECEIVERS: usize = 4;
 
-/// What a socket has room for: one of the largest datagrams and a small one.
+/// A socket's capacity: one datagram of the largest size, and a small one.
 const BYTES: usize = 1344;
 const DATAGRAMS: usize = 4;
 type Bytes = [[u8; BYTES]; 1 + RECEIVERS];
@@ -103,7 +103,8 @@ impl Network {
         }
     }
 
-    /// Sends a datagram. What waits for a receiver that does not answer is lost when others need the room.
+    /// Sends a datagram. Those queued for an unresponsive receiver are dropped when others need the
+    /// socket.
     pub fn send(&mut self, to: SocketAddrV4, datagram: &[u8]) {
         let own = self.departures.iter().position(|it| it.to == Some(to));
         let longest_unused = || {
@@ -148,7 +149,7 @@ static MILLISECONDS: AtomicU32 = AtomicU32::new(0);
 
 #[cortex_m_rt::exception]
 fn SysTick() {
-    // Nobody else writes.
+    // This is the only writer.
     MILLISECONDS.store(MILLISECONDS.load(Relaxed).wrapping_add(1), Relaxed);
 }
 
@@ -163,8 +164,8 @@ impl Clock {
         Self { last: 0, now: 0 }
     }
 
-    /// How many milliseconds have passed since the start. It must be called again before the interrupt's number
-    /// comes round, after 49 days.
+    /// Returns the milliseconds since the start. It must be called again before the interrupt
+    /// counter wraps, after 49 days.
     pub fn now(&mut self) -> u64 {
         let counted = MILLISECONDS.load(Relaxed);
         let elapsed = counted.wrapping_sub(core::mem::replace(&mut self.last, counted));

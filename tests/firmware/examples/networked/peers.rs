@@ -1,4 +1,4 @@
-//! Where the other members are.
+//! The addresses of the other members.
 
 use core::net::{Ipv4Addr, SocketAddrV4};
 
@@ -9,7 +9,7 @@ use heapless::Vec;
 pub struct Peers(pub Vec<(NodeId, SocketAddrV4), 4>);
 
 impl Peers {
-    /// Where to send what is for this member. The log states where members are that came later.
+    /// The address of this member. The log has the addresses of members that joined later.
     pub fn locate(&self, id: NodeId, stated: &Address) -> Option<SocketAddrV4> {
         let known = self.0.iter().find(|(known, _)| *known == id);
         known.map(|(_, address)| *address).or_else(|| read(stated))

@@ -42,8 +42,8 @@ impl Sealed {
         self.envelope.tell_time(Ticks(milliseconds));
     }
 
-    /// What has arrived: from where, and where in the buffer the datagram is. That is empty if there was
-    /// nothing for the member in it.
+    /// A received datagram: its source, and its range in the buffer. The range is empty if it held
+    /// nothing for the member.
     pub fn receive(&mut self, into: &mut Buffer) -> Option<(SocketAddrV4, Range<usize>)> {
         let (from, length) = self.network.receive(into)?;
         let text = match self.envelope.open(from, &mut into[..length]) {

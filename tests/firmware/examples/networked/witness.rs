@@ -32,7 +32,7 @@ const CLUSTER: ClusterId = ClusterId(u64::from_le_bytes(*b"coracle\0"));
 /// Room for three members, and one that takes the place of another.
 type Voter = Witness<SocketAddrV4, Random, Checksum, 4>;
 
-/// Where its vote is kept: four pages of flash, which wear alike.
+/// The vote's storage: four pages of flash, which wear evenly.
 type Ballot = LastRecord<Chip, WITNESS_RECORD>;
 const PAGES: Range<u32> = 0..4096;
 
@@ -52,7 +52,7 @@ fn main() -> ! {
     serve(voter, ballot, network, Clock::start(peripherals.SYST))
 }
 
-/// The witness goes on with its vote, or is new if the flash is empty.
+/// The witness resumes with its vote, or starts blank if the flash is empty.
 #[inline(never)]
 fn set_up(
     (id, address): (NodeId, SocketAddrV4),

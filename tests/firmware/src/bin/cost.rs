@@ -1,6 +1,5 @@
-//! What the thin member costs on this machine, in instructions, stack and datagrams: three of them
-//! in one image, on a network that loses nothing. `tests/firmware/figures` runs it and reads what
-//! it prints.
+//! Measures the thin member's instructions, stack and datagrams, with three members in one image on
+//! a lossless network. `tests/firmware/figures` runs it and reads its output.
 #![no_std]
 #![no_main]
 
@@ -47,7 +46,7 @@ struct Packet {
     bytes: Vec<u8, DATAGRAM>,
 }
 
-/// What is done to a member.
+/// An operation on a member.
 #[derive(Clone, Copy)]
 enum Call {
     Tick,
@@ -56,7 +55,7 @@ enum Call {
     Propose,
 }
 
-/// How much of what there was.
+/// The measured totals.
 #[derive(Clone, Copy, Default)]
 struct Tally {
     /// Instructions, by [`Call`], of the leader and of all others together.
@@ -134,7 +133,7 @@ impl Bench {
         defmt::println!("heartbeat.datagrams {=u32}", 1000 * self.tally.datagrams / rounds);
     }
 
-    /// So many times so many commands, each time driven until nothing is to do.
+    /// Runs several batches of commands, and drives each until the members are idle.
     fn commands(&mut self, name: &str, rounds: u32, batch: u32) {
         self.settle();
         let before = self.members[self.leader].machine().0;
@@ -236,7 +235,7 @@ impl Bench {
 
 const CALLS: [&str; 4] = ["tick", "receive", "poll", "propose"];
 
-/// What there was to do.
+/// The work that was done.
 enum Polled {
     Nothing,
     Something,
@@ -282,7 +281,7 @@ fn propose(member: &mut Member, number: u64) {
     assert!(member.propose(&number).is_ok(), "a leader with room takes proposals");
 }
 
-/// What it takes to meet, and to seal and open a datagram of [`SEALED`] bytes.
+/// The cost of a handshake, and of sealing and opening a datagram of [`SEALED`] bytes.
 fn envelope(counter: &Counter) {
     let new = |id: u32, salt| -> Sealing {
         let keys = [Key::Member([7; 32])];
@@ -311,7 +310,7 @@ fn envelope(counter: &Counter) {
 /// About what an append with one command has.
 const SEALED: usize = 64;
 
-/// What the thin member takes of the RAM, and what more of something takes.
+/// The thin member's RAM, and the cost of raising each capacity.
 fn sizes() {
     defmt::println!("ram.node {=usize}", size_of::<Member>());
     defmt::println!("ram.protocol {=usize}", size_of::<thin::Protocol>());

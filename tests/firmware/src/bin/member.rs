@@ -32,7 +32,7 @@ fn serve(member: &mut Member, clock: &mut Clock) -> ! {
     loop {
         member.tell_time(Ticks(clock.now()));
         while let Some((from, length)) = line.receive(buffer) {
-            // What is dropped is counted.
+            // Dropped datagrams are counted.
             let _dropped = member.step(from, buffer.get(..length).unwrap_or(&[]));
         }
         while let Ok(Some(event)) = member.poll(buffer) {

@@ -165,7 +165,7 @@ fn serve(node: &mut Member) {
     black_box(received[black_box(1000)]);
 }
 
-/// What an embedder may ask besides.
+/// The other calls that an embedder may make.
 fn beside(node: &mut Member) {
     let mut bytes = [0; 512];
     black_box((node.next_timeout(), node.status(), node.session_count(), node.pending_count()));
@@ -256,7 +256,7 @@ fn ask() {
     }
 }
 
-/// What is given here cannot be left out of the image.
+/// Keeps its argument from being optimised out of the image.
 fn seen<T>(value: T) {
     black_box(value);
 }

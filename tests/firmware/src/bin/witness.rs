@@ -22,7 +22,7 @@ fn main() -> ! {
     serve(witness, &mut Clock::new(peripherals.SYST), line)
 }
 
-/// What is stored is on the other end of the line here; in a product it is in flash.
+/// Here the storage is at the other end of the serial line. A product would use flash.
 #[inline(never)]
 fn set_up(line: &mut Line) -> Option<&'static mut Third> {
     let mut record = [0; WITNESS_RECORD];

@@ -1,5 +1,5 @@
-//! What the small witness costs beside two thin members, in instructions, stack and writes of its record: all
-//! three in one image, on a network that loses nothing. `tests/firmware/figures` reads what it prints.
+//! Measures the small witness's instructions, stack and record writes, with two thin members in the
+//! same image on a lossless network. `tests/firmware/figures` reads its output.
 #![no_std]
 #![no_main]
 
@@ -70,7 +70,7 @@ fn set_up(
 }
 
 struct Packet {
-    /// The place of the receiver; the witness is behind the servers.
+    /// The receiver's index. The witness comes after the servers.
     to: usize,
     bytes: Vec<u8, DATAGRAM>,
 }
@@ -109,7 +109,7 @@ impl Bench {
         assert!(is_formed, "blank nodes form an epoch");
     }
 
-    /// What the witness has done since the last time, for each of so many.
+    /// The witness's work since the last call, divided by this count.
     fn report(&mut self, name: &str, count: u32) {
         defmt::println!("witness.{=str}.all {=u32}", name, self.instructions / count);
         defmt::println!("witness.{=str}.stores {=u32}", name, self.stores);

@@ -47,7 +47,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Nobody yet. It is large, so it is filled in place.
+    /// An empty cluster. It is large, so it is filled in place.
     pub const fn new(seed: u64, answers: u32) -> Self {
         Self {
             seed,
@@ -106,7 +106,7 @@ impl Cluster {
             && self.members.iter().all(|member| member.raft().applied() == last.index)
     }
 
-    /// What happened. All members must be in the state that the clients were told of.
+    /// Returns the trace. All members must have the state that was acknowledged to the clients.
     #[inline(never)]
     pub fn report(&self) -> Report {
         let mut hash = self.hash.clone();
@@ -149,7 +149,7 @@ impl Cluster {
         }
     }
 
-    /// Who leads in the highest term.
+    /// The leader of the highest term.
     fn leader(&self) -> Option<usize> {
         (0..self.members.len())
             .filter(|place| self.members[*place].raft().role() == RoleName::Leader)

@@ -14,7 +14,7 @@ mod user;
 
 use cluster::Cluster;
 
-/// What happened in a run, and a hash of all of it.
+/// The counts of a run, and a hash of all its events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Report {
     /// Of each datagram that was sent, lost or received, of each answer, and of the last state.
@@ -29,7 +29,7 @@ pub struct Report {
     pub term: u64,
 }
 
-/// Runs a cluster until its clients have had so many answers each, and all members are equal.
+/// Runs a cluster until each client has this many answers, and all members are equal.
 ///
 /// # Panics
 /// When a promise is broken, or nothing came of it in a long time.

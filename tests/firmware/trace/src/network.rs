@@ -1,11 +1,11 @@
-//! What is between the members and the clients.
+//! The network between the members and the clients.
 
 use coracle_rules::harness::Random;
 
-/// The most bytes of a datagram here.
+/// The maximum size of a datagram.
 pub const DATAGRAM: usize = 512;
 
-/// The same, as an option.
+/// [`DATAGRAM`] in the type of the option.
 pub const DATAGRAM_BYTES: u16 = 512;
 
 /// The datagrams under way at most; what comes on top is lost, as in a full receive buffer.
@@ -24,9 +24,9 @@ pub struct Packet {
     due: u64,
     /// Of those that arrive together the first one sent goes first.
     order: u64,
-    /// Who sent it.
+    /// The sender.
     pub from: usize,
-    /// Whom it is for.
+    /// The receiver.
     pub to: usize,
     /// All of it.
     pub bytes: heapless::Vec<u8, DATAGRAM>,
@@ -37,7 +37,7 @@ pub struct Network {
     random: Random,
     packets: heapless::Vec<Packet, QUEUE>,
     order: u64,
-    /// Whom nobody hears, and who hears nobody.
+    /// The node that is cut off in both directions.
     pub cut: Option<usize>,
     /// How many were sent.
     pub sent: u32,
@@ -52,7 +52,7 @@ impl Network {
         Self { random, packets: heapless::Vec::new(), order: 0, cut: None, sent: 0, lost: 0 }
     }
 
-    /// Takes a datagram on its way; whether it will arrive.
+    /// Sends a datagram, and returns whether it will arrive.
     pub fn send(&mut self, now: u64, from: usize, to: usize, bytes: &[u8]) -> bool {
         self.sent += 1;
         let is_cut = self.cut.is_some_and(|cut| cut == from || cut == to);

@@ -14,18 +14,18 @@ use crate::network::DATAGRAM_BYTES;
 pub struct User {
     client: Client<usize, Checksum, Random, MEMBERS, 256>,
     random: Random,
-    /// How many answers it still wants.
+    /// The number of answers that it still needs.
     wanted: u32,
-    /// What the command under way adds to the integer.
+    /// The amount that the current command adds to the integer.
     adding: i64,
-    /// What its commands have added.
+    /// The sum of its commands.
     pub added: i64,
     /// How many of its commands took effect.
     pub commands: u32,
 }
 
 impl User {
-    /// A client of the three members which wants so many answers.
+    /// A client of the three members that needs this many answers.
     pub fn new(seed: u64, cluster: ClusterId, wanted: u32) -> Self {
         let options = ClientOptions {
             cluster,
@@ -49,7 +49,7 @@ impl User {
         self.wanted == 0
     }
 
-    /// How long it may be left alone.
+    /// The time until it must be polled again.
     pub fn next_timeout(&self) -> Option<Ticks> {
         if self.client.is_idle() && !self.is_done() {
             return Some(Ticks(1));
@@ -70,7 +70,7 @@ impl User {
         self.client.step(from, datagram).is_ok()
     }
 
-    /// What is to be sent, to whom; answers go into the hash.
+    /// The next datagram and its receiver. Answers are added to the hash.
     pub fn poll<'b>(&mut self, buffer: &'b mut [u8], hash: &mut Hash) -> Option<(usize, &'b [u8])> {
         match self.client.poll(buffer)? {
             ClientEvent::Send { to, datagram } => return Some((to, datagram)),

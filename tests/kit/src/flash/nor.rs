@@ -23,7 +23,7 @@ struct Chip<Cut> {
     patterns: u64,
     cuts: Vec<Cut>,
     bytes: Vec<u8>,
-    /// What an erase leaves in each byte: 0xff, as the contract says, or 0x00 on some parts.
+    /// The value of an erased byte: 0xff by contract, or 0x00 on some parts.
     erased: u8,
     /// Words that were interrupted may fail to read.
     has_ecc: bool,
@@ -33,13 +33,13 @@ struct Chip<Cut> {
     is_written: Vec<bool>,
     /// How many writes and erases there were.
     steps: u64,
-    /// How many there may be before the power goes.
+    /// The number of steps left before the power fails.
     dies_at: u64,
     erases: Vec<u64>,
     chance: Chance,
     ageing: Ageing,
     has_aged: bool,
-    /// Whether a bit has flipped by itself, so that a blank word may not be.
+    /// Whether a bit has flipped spontaneously, so that an erased word may not be blank.
     has_decayed: bool,
 }
 
@@ -50,7 +50,7 @@ pub struct Ageing {
     pub failing_reads: Range<u64>,
     /// The writes and erases in this range report success, and do nothing.
     pub dropped_steps: Range<u64>,
-    /// After so many reads, this bit flips.
+    /// This bit flips after this many reads.
     pub flip: Option<(u64, usize)>,
 }
 
@@ -127,7 +127,7 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> Nor<READ, WORD, PA
         chip.chance = Chance::seed_from_u64(seed);
     }
 
-    /// Keeps at each step from now on so many chips, each as a loss of power there could leave it.
+    /// From now on, saves this many chips at each step, each as a power loss could leave it.
     pub fn watch(&self, patterns: u64) {
         self.0.borrow_mut().patterns = patterns;
     }
@@ -212,7 +212,7 @@ impl<Cut> Chip<Cut> {
         u8::try_from(self.chance.next_u64() >> 56).unwrap()
     }
 
-    /// What a word becomes when the power goes: nothing, all, or any of its bits are programmed.
+    /// A word after a power loss: none, all or some of its bits are programmed.
     fn tear(&mut self, old: u8, new: u8, kind: u64) -> u8 {
         match kind {
             OLD => old,
@@ -221,12 +221,12 @@ impl<Cut> Chip<Cut> {
         }
     }
 
-    /// How a word is left that the power interrupts.
+    /// The state of a word whose write was interrupted.
     fn kind(&mut self) -> u64 {
         self.chance.next_u64() % if self.has_ecc { 4 } else { 3 }
     }
 
-    /// What a byte becomes when the power goes while its page is erased.
+    /// A byte after a power loss during the erase of its page.
     fn half_erase(&mut self, old: u8, kind: u64) -> u8 {
         match kind {
             0 => old,
@@ -353,7 +353,8 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> NorFlash for Nor<R
     }
 }
 
-/// How a word is left: as it was, as it was to be, and unreadable. Any other number is a mixture.
+/// The states of an interrupted word: unchanged, written and unreadable. Any other number is a
+/// mixture.
 const OLD: u64 = 0;
 const NEW: u64 = 1;
 const UNREADABLE: u64 = 3;

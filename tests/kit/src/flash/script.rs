@@ -13,10 +13,10 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 pub type Chance = Xoshiro256PlusPlus;
 
 pub const IDENTITY: Identity = Identity { cluster: ClusterId(5), id: NodeId(3) };
-/// How many bytes of entries a node would hold; the script keeps to it.
+/// The bytes of entries that a node would hold. The script stays within that.
 pub const MEMORY: u32 = 1200;
 
-/// As small as it may be, with pages of so many bytes.
+/// The smallest layout for this page size.
 pub fn layout(page: u32) -> Layout {
     let log_bytes = 2048_u32.next_multiple_of(page);
     let snapshot_bytes = 1024_u32.next_multiple_of(page);
@@ -28,7 +28,7 @@ pub fn layout(page: u32) -> Layout {
 pub enum Step {
     Write(Option<HardState>, Index, Vec<Vec<u8>>),
     Save(Picture),
-    /// It comes in pieces of so many bytes, in any order, and some twice.
+    /// It arrives in chunks of this size, in any order, and some twice.
     Install(Picture, usize),
     /// A part of a snapshot that never comes to its end.
     Stage(Picture),
@@ -42,7 +42,7 @@ pub struct Picture {
     pub contents: Vec<u8>,
 }
 
-/// What there must be.
+/// The expected state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
     pub hard: Option<HardState>,
@@ -65,7 +65,7 @@ impl State {
         self.base = base;
     }
 
-    /// What there must be after a step.
+    /// The expected state after a step.
     pub fn after(&self, step: &Step) -> Self {
         let mut state = self.clone();
         match step {
@@ -94,7 +94,7 @@ impl State {
         state
     }
 
-    /// What is there.
+    /// The actual state.
     pub fn of<F: NorFlash>(flash: &mut Flash<F>) -> Self {
         let Some(recovered) = flash.recovered() else { return Self::default() };
         let base = recovered.base;

@@ -53,7 +53,7 @@ pub struct Nodes<
     pub speeds: [u64; 3],
     /// The nodes that are cut off in both directions, even from datagrams in flight.
     pub is_cut: [bool; 3],
-    /// What has arrived at the endpoints that the test drives itself, by place.
+    /// The datagrams received by the endpoints that the test drives itself, by index.
     pub(super) inboxes: BTreeMap<usize, VecDeque<Packet>>,
     /// The replies to clients that are not attached.
     pub answers: Vec<Vec<u8>>,

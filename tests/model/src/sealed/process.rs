@@ -35,7 +35,7 @@ pub struct Process {
     /// The other members, or a client's servers.
     peers: BTreeMap<Address, Peer>,
     guests: BTreeMap<Salt, Guest>,
-    /// How many times a client came to another address.
+    /// How many times a client moved to another address.
     arrivals: u64,
     mistake: Option<SealMistake>,
 }

@@ -79,7 +79,7 @@ enum Command {
 struct Runs {
     /// The clock's reading at which the kernel kills it.
     guard: u64,
-    /// The true time at which it ends by itself.
+    /// The true time at which it exits on its own.
     ends_at: u64,
     /// It was asked to stop, which cannot be undone.
     is_ending: bool,

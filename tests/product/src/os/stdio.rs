@@ -53,7 +53,7 @@ pub fn stderr() -> Output {
     Output(|streams| streams.errors.clone())
 }
 
-/// Blocks until nobody reads standard output.
+/// Blocks until standard output has no reader.
 pub fn wait_for_closed_stdout() {
     stdout().pipe().expect("standard output is a pipe").0.wait_until_closed();
 }

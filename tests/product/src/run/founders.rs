@@ -50,7 +50,7 @@ pub(super) fn episode(run: &Rc<Run>) {
         run.sim.start(id);
         run.settle();
     }
-    // Both are told from a clone, or from a stray node, only by the listed address.
+    // Only the listed address distinguishes both from a clone or a stray node.
     if matches!(mishap, Mishap::EarlierCopy | Mishap::Unheard) {
         run.persist("listing the founder's address", || {
             let (members, own) = (run.sim.members_at(id), encode(run.sim.address(id)));

@@ -1,4 +1,4 @@
-//! Clients that keep a scenario's cluster busy, and check what they are told.
+//! Clients that keep a scenario's cluster busy, and check the answers.
 
 use std::cell::Cell;
 use std::rc::Rc;

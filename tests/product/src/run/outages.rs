@@ -80,7 +80,7 @@ pub(super) fn hung_disks(run: &Rc<Run>) {
     run.repair();
 }
 
-/// Some disks fill up, and then the leader may change. Reads go on.
+/// Some disks fill up, and then the leader may change. Reads continue.
 pub(super) fn full_disks(run: &Rc<Run>) {
     let servers = run.servers();
     if !run.plan.spec.has_disk {

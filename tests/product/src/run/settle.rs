@@ -67,7 +67,7 @@ impl Run {
         }
     }
 
-    /// Nobody tells a learner that the voters have formed a new cluster without it.
+    /// A learner is not notified when the voters form a new cluster without it.
     fn restart_stray_learners(&self) {
         let leader = self.sim.leader().and_then(|id| self.sim.status(id));
         let Some(leader) = leader.filter(|_| self.may_lose_data.get()) else { return };

@@ -1,7 +1,7 @@
 //! Clients that replace a whole directory in one long transaction, and others that list and watch it.
 //!
-//! The directory counts as one more register: each write deletes it by prefix, and fills it with many
-//! keys and a long value. Whoever looks must find all the keys of one write, and no others.
+//! The directory counts as one more register: each write deletes it by prefix, and fills it with
+//! many keys and a long value. A reader must find all the keys of one write, and no others.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -53,7 +53,7 @@ pub(crate) const WORKLOADS: [fn(&Run, &dyn Gateway); 4] = [write, list, watch, h
 
 fn write(run: &Run, gateway: &dyn Gateway) {
     loop {
-        // Long pauses let restarts and snapshots cut the history off behind the values.
+        // Long pauses let restarts and snapshots truncate the history of the values.
         run.sim.sleep(run.up_to(run.plan.election()) * run.pick(&[1, 1, 10]));
         let id = 2 * run.fresh() + u64::from(gateway.allows_repeats() && run.permille(500));
         let done = gateway.transact(&steps(id));
@@ -87,7 +87,7 @@ fn watch(run: &Run, gateway: &dyn Gateway) {
                 let all = id.map(steps).unwrap_or_default();
                 (current, expected) = (version, all.into_iter().peekable());
             }
-            // Deleting a key that is not set is no change.
+            // Deleting an unset key changes nothing.
             while expected.next_if(|(other, value)| value.is_none() && *other != key).is_some() {}
             let is_right = expected.next().is_some_and(|step| match (&seen, step) {
                 (Seen::Value(seen), (other, Some(value))) => other == key && *seen == value,
@@ -105,7 +105,7 @@ fn watch(run: &Run, gateway: &dyn Gateway) {
     }
 }
 
-/// A renewed lease must last as long as its holder was told, and must not outlive its cluster.
+/// A renewed lease must last as long as promised, and must not outlive its cluster.
 fn hold(run: &Run, gateway: &dyn Gateway) {
     loop {
         run.sim.sleep(run.up_to(run.plan.election()));

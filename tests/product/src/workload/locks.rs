@@ -12,7 +12,7 @@ use crate::run::Run;
 pub(crate) struct Claim {
     token: u64,
     host: usize,
-    /// The true time until which it was told to count on the lock.
+    /// The true time until which it may rely on the lock.
     until: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! Clients that write, read and watch a few keys, and record what they are told.
+//! Clients that write, read and watch a few keys, and record the answers.
 
 use std::time::Duration;
 

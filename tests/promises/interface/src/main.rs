@@ -1,5 +1,5 @@
-//! Prints a line for each thing that programs can name of a library. Each line is a promise: a later version has
-//! it, too. What may not grow, since programs match it or build it as a whole, has a line with all of its parts.
+//! Prints a line for each public item of a library. A later version must keep each line. A type
+//! that programs match or build as a whole must not grow, so one line lists all of its parts.
 //!
 //! `coracle-interface FILE` reads what `rustdoc --output-format json` has written.
 

@@ -102,7 +102,7 @@ impl Bench {
         Self::blank_sized(count, ONE, 1)
     }
 
-    /// The leader of the term after the log's last, of three, whose first entry everybody has.
+    /// The leader of three in the term after the log's last. All members have its first entry.
     #[must_use]
     #[inline(never)]
     pub fn leader(terms: &[u64]) -> Self {
@@ -414,7 +414,7 @@ impl<M: Memory> Bench<M> {
         sent
     }
 
-    /// The node is elected, and everybody has its log.
+    /// The node is elected, and all members have its log.
     pub fn lead(&mut self) {
         let sent = self.get_elected();
         for from in self.peers() {

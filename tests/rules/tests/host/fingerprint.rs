@@ -167,7 +167,7 @@ fn remembered(text: &str) -> String {
         let (before, value) = rest.split_at(colon);
         kept.push_str(before);
         let name = before.rsplit(' ').next().unwrap_or_default();
-        // The hard state itself is no number.
+        // The hard state itself is not a number.
         let is_count = name == "hard" && value.as_bytes()[2].is_ascii_digit();
         rest = if is_count || LEFT_OUT.contains(&name) { skip(value) } else { &value[1..] };
     }

@@ -257,7 +257,7 @@ fn each_datagram_names_the_address_that_the_configuration_has() {
     assert_eq!(count, 2);
 }
 
-/// A witness has no log that anybody could wait for.
+/// A witness has no log to wait for.
 #[test]
 fn a_witness_holds_no_log_back() {
     let mut members = voters(3);

@@ -171,7 +171,7 @@ fn a_loan_in_sight_is_as_good_as_a_pre_vote_for_the_term_that_was_asked_for() {
         body.truncate(body.len() - 2);
         body.push(0);
         hears(&mut bench, ONE, LEND, &body);
-        // Where the first answers took long there is another round.
+        // If the first answers were slow, there is another round.
         bench.drive_into(&mut |_, _| ());
         if other == term && bench.raft.role() == RoleName::PreCandidate {
             bench.hears(ONE, pre_granted_in(1, term));

@@ -214,7 +214,7 @@ fn commit(bench: &mut Bench) -> Result<(), ProposeError> {
     Ok(())
 }
 
-/// The log is full until the snapshot is stored, so nobody can write.
+/// The log is full until the snapshot is stored, so writes are refused.
 #[test]
 fn a_leader_that_a_slow_snapshot_holds_up_leaves_leading_to_another_member() {
     let mut most = 0;

@@ -60,7 +60,8 @@ fn a_node_stands_while_either_half_counts_it() {
     }
 }
 
-/// Thesis 4.2.2: it may be the only one with the entry that removes it, which nobody else could commit then.
+/// Thesis 4.2.2: it may be the only node with the entry that removes it, which no other could then
+/// commit.
 #[test]
 fn a_removed_voter_stands_until_its_removal_is_committed() {
     let removal = naming(&[voters(3)[0], voters(3)[2]]);

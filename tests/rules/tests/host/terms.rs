@@ -58,7 +58,7 @@ fn the_fate_of_every_proposal_is_told_as_long_as_few_leaders_follow_one_another(
     let mut bench = Bench::follower(&[1]);
     let mut run = Run::new();
     for (before, term) in terms.iter().zip(&terms[1..]) {
-        // Each leader begins with an entry that is no command.
+        // Each leader starts with an entry that is not a command.
         let kind = if before == term { EntryKind::Command } else { EntryKind::Noop };
         run.push(*term, kind, if before == term { b"command" } else { b"" });
     }

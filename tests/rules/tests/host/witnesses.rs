@@ -23,7 +23,7 @@ fn a_leader_with_little_room_begins_its_term_once_its_witness_has_answered() {
         let mut bench = server(16, &[1; 12]);
         bench.get_elected();
         while bench.raft.last().term == bench.raft.term() {
-            // Nobody follows, and its entry takes room.
+            // No node follows, and its entry takes space.
             bench.pass_unseen(Ticks(3 * ELECTION_MIN.0));
             bench.get_elected();
         }
@@ -137,7 +137,7 @@ fn a_server_that_answers_and_stores_nothing_stays_gone() {
     assert_eq!(answer(before + 1), Some(2));
 }
 
-/// It might then show an entry that only it holds, and the others could elect nobody.
+/// It might then show an entry that only it holds, and the others could not elect a leader.
 #[test]
 fn a_leader_that_does_not_hear_its_witness_shows_it_nothing_new() {
     for (silent_beats, is_shown) in [(0, true), (1, false)] {

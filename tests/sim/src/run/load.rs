@@ -102,7 +102,7 @@ impl Run {
         ensure(12, self.hung.is_none() || committed > self.committed_before, || {
             format!("nothing was committed behind {committed}, though most disks are well")
         })?;
-        // Where the pace is a round trip, joining and a snapshot take several each.
+        // If the pace is a round trip, joining and a snapshot each take several.
         let patience =
             self.plan.pace().times(if self.plan.slowness.longest > Micros(0) { 15 } else { 5 });
         let is_late = self.recruited.is_some_and(|at| self.queue.now().since(at) > patience);

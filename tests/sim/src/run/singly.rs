@@ -71,7 +71,7 @@ impl Run {
         raft.copies() == Some(servers) && is_heard && (0..self.hosts.len()).all(is_alike)
     }
 
-    /// Where links are slow an election takes several round trips more.
+    /// On slow links, an election takes several more round trips.
     fn patience(&self) -> Micros {
         self.plan.pace().times(if self.plan.slowness.longest > Micros(0) { 2 } else { 1 })
     }

@@ -31,7 +31,7 @@ fn snapshot_of(model: &Model) -> Vec<u8> {
     bytes
 }
 
-/// Where the records are, by slot.
+/// The position of each slot's record.
 fn places(store: &Store) -> Vec<u32> {
     store.slots.iter().map(|slot| slot.start).collect()
 }

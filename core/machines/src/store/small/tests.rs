@@ -11,7 +11,7 @@ use crate::{
 
 type Store = SmallStore<64, 4>;
 
-/// What a `Store` has room for.
+/// The capacity of a `Store`.
 const ROOM: Capacity = Capacity { keys: 4, bytes: 64 };
 
 fn store(capacity: Capacity) -> Store {

@@ -1,4 +1,4 @@
-//! Snapshots that take long are written by other threads, while the members go on.
+//! Other threads write slow snapshots while the members keep working.
 
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
@@ -94,8 +94,8 @@ fn start(ports: &[u16], place: usize, gate: &Arc<Gate>, folder: Option<&Path>) -
     server.election(Duration::from_millis(1500)..=Duration::from_secs(2)).start().unwrap()
 }
 
-/// Two members go on while the snapshots of both take as long as the test likes, and the third one gets
-/// one in the end, with all that came before and after.
+/// Two members keep working while the test stalls their snapshots. The third eventually receives a
+/// snapshot, and all commands before and after it.
 fn members_go_on(folder: Option<&Path>) {
     let (ports, gate) = (ports::<3>(), Arc::new(Gate::default()));
     let mut members: Vec<_> = (0..3).map(|place| start(&ports, place, &gate, folder)).collect();
@@ -122,7 +122,7 @@ fn members_go_on(folder: Option<&Path>) {
     }
     assert_eq!(members[0].view().unwrap().term, term, "no election was needed");
     gate.open();
-    // What the third one knew last goes from both logs, now that there are snapshots.
+    // The snapshots let both logs drop the third member's last entry.
     until("the logs are compacted", || {
         members[..2].iter().all(|member| member.status().unwrap().base.index > known)
     });
@@ -144,7 +144,7 @@ fn members_that_store_nothing_go_on_while_their_snapshots_are_written() {
 fn members_with_a_directory_go_on_while_their_snapshots_are_written() {
     let folder = tempfile::tempdir().unwrap();
     members_go_on(Some(folder.path()));
-    // What is stored is whole, too.
+    // The stored state is complete too.
     let gate = Arc::new(Gate::default());
     gate.open();
     let ports = ports::<3>();

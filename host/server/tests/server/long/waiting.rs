@@ -58,7 +58,7 @@ impl StateMachine for Counter {
     }
 }
 
-/// What it waits for, with the numbers of the queries. Tells how many there are, as long as somebody listens.
+/// The waiting queries and their conditions. Reports their count while there is a listener.
 struct Above(BTreeSet<(u64, u64)>, Sender<usize>);
 
 impl Questions<Counter> for Above {

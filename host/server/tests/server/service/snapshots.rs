@@ -175,5 +175,5 @@ fn a_state_behind_a_shared_lock_has_each_command_applied_once() {
 
 pub const LOG_BYTES: usize = 64 << 10;
 pub const LOG_ENTRIES: usize = 128;
-/// So many commands cause a snapshot, and still fit.
+/// Enough commands to cause a snapshot, but few enough to fit.
 pub const HALF_A_LOG: u64 = 70;

@@ -19,7 +19,7 @@ fn bytes(length: usize) -> Vec<u8> {
     vec![b'v'; length]
 }
 
-/// What the store takes the change for, once the uploads are there.
+/// The change that the store sees once the uploads have arrived.
 fn understood(prepared: &Split<'_>) -> (Vec<(Vec<u8>, Precondition)>, Vec<Mutation>) {
     let command: Command<'_> = postcard::from_bytes(&prepared.command).unwrap();
     let Command::Change { conditions, operations } = command else { panic!("{command:?}") };
@@ -40,7 +40,7 @@ fn understood(prepared: &Split<'_>) -> (Vec<(Vec<u8>, Precondition)>, Vec<Mutati
             Mutation::Set { key: key.to_vec(), value: value.to_vec(), life }
         }
         Operation::Set { key, value: Value::Pieces { length, .. }, life } => {
-            // All have the same number here, so they are told apart by what they hold.
+            // All have the same number here, so only their contents distinguish them.
             let is_this = |upload: &&Upload<'_>| {
                 upload.value.len() == length as usize && upload.value.starts_with(&key[..1])
             };

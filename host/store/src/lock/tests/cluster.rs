@@ -19,17 +19,17 @@ pub struct Cluster {
     epoch: Epoch,
     formed: Duration,
     index: u64,
-    /// The time of everybody.
+    /// The true time.
     pub now: Duration,
-    /// How long a question takes.
+    /// The duration of a request.
     pub delay: Duration,
-    /// How fast the clocks of its nodes are.
+    /// The rate of its nodes' clocks.
     pub rate: f64,
-    /// What their wall clocks are ahead of `now`.
+    /// The offset of their wall clocks from `now`.
     pub date: Duration,
 }
 
-/// What becomes of a question.
+/// The fate of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     Answered,
@@ -95,7 +95,7 @@ impl Cluster {
         self.apply(&encoded(&Command::Delete { key: key.as_bytes() }));
     }
 
-    /// How many places there are in all lines.
+    /// The total number of queue entries.
     pub fn places(&self) -> usize {
         let query = Query::List { prefix: Key::new(LOCKS).unwrap(), after: None };
         let Answer::Keys { keys, .. } = self.store.query(&query) else { panic!("not a list") };
@@ -113,7 +113,7 @@ impl Cluster {
         self.epoch
     }
 
-    /// What a node answers, in its bytes.
+    /// A node's encoded answer.
     pub fn answer(&mut self, ask: &Ask) -> Told {
         match ask {
             Ask::Command(command) => {

@@ -15,7 +15,7 @@ use crate::STANDARD_CAPACITY;
 
 struct Client {
     contender: Contender,
-    /// How fast its clock is.
+    /// The rate of its clock.
     rate: f64,
     asleep_until: Duration,
     question: Option<Asked>,
@@ -39,7 +39,7 @@ struct Walk {
     clients: Vec<Client>,
     random: SplitMix64,
     last_token: u64,
-    /// How often somebody got the lock.
+    /// The number of times that the lock was acquired.
     held: usize,
 }
 
@@ -182,7 +182,7 @@ fn no_two_hold_a_lock_and_each_token_is_above_all_before() {
         let span = if seed % 3 == 0 { LONG } else { SPAN };
         let mut walk = Walk::new(seed, span);
         (0..1500).for_each(|_| walk.step(false));
-        // When all goes well again, somebody gets the lock soon.
+        // Once the faults stop, a contender soon gets the lock.
         let before = (walk.held, walk.cluster.now);
         while walk.held == before.0 {
             walk.step(true);

@@ -1,4 +1,4 @@
-//! What is looked at follows what is touched, not how much there is.
+//! The work depends on the keys touched, not on the size of the store.
 
 use coracle::{Full, Sink, StateMachine, Time};
 use coracle_disk::Later;
@@ -91,7 +91,7 @@ fn a_transaction_costs_in_proportion_to_its_operations_and_the_keys_that_it_dele
     assert!(few > 0 && many <= 150 * few, "{few} {many}");
 }
 
-/// Has everything written later.
+/// Defers all writes.
 #[derive(Default)]
 struct Deferring(Option<Later>);
 

@@ -25,7 +25,7 @@ enum Step {
     Lead,
     /// The lease that began this many leases ago.
     Renew(usize),
-    /// What a leader proposes is applied, or lost.
+    /// A leader's proposal is either applied or lost.
     Errand(bool),
     Restore,
 }
@@ -118,7 +118,7 @@ struct Both {
     now: u64,
     index: u64,
     leases: Vec<u64>,
-    /// What has come out of it.
+    /// The results so far.
     reached: BTreeSet<String>,
 }
 
@@ -385,7 +385,7 @@ impl Both {
     }
 }
 
-/// Keys that begin with zero are told to those that ask for them.
+/// Keys that start with a zero byte are reported only on request.
 fn is_told(key: &[u8], prefix: &[u8]) -> bool {
     match (key, prefix) {
         ([0, ..], []) => false,
@@ -410,7 +410,7 @@ fn ended(errand: &[u8]) -> (BTreeSet<LeaseId>, Option<Capacity>) {
     }
 }
 
-/// What the histories must come to, so that they say something.
+/// The minimum coverage that makes the histories meaningful.
 const OUTCOMES: [&str; 18] = [
     "Deleted(false)",
     "Deleted(true)",

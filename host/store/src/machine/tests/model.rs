@@ -100,7 +100,7 @@ pub(super) struct Model {
     pub(super) index: u64,
     pub(super) time: u64,
     pub(super) changes: Vec<Change>,
-    /// Changes are told from this version on.
+    /// The first version whose changes are reported.
     pub(super) from: u64,
     pub(super) office: u64,
 }
@@ -184,7 +184,7 @@ impl Model {
                 })
             }
             Command::Lease(span) if *span < 3000 => Err(Refusal::SpanTooShort),
-            // As many as keys at most.
+            // At most one per key.
             Command::Lease(_) if self.leases.len() as u64 >= self.capacity.keys.min(65_536) => {
                 Err(Refusal::TooManyLeases)
             }
@@ -220,7 +220,7 @@ impl Model {
         self.items.iter().find(|item| item.key == key)
     }
 
-    /// How many bytes of an upload are there.
+    /// The number of bytes of an upload that have arrived.
     pub(super) fn uploaded(&self, number: u64) -> Option<u32> {
         let upload = self.uploads.iter().find(|upload| upload.number == number)?;
         u32::try_from(upload.bytes.len()).ok()
@@ -351,7 +351,7 @@ impl Model {
         !lease.is_ending
     }
 
-    /// What a leader proposes now.
+    /// The command that a leader would propose now.
     pub(super) fn errand(&mut self, now: u64) -> Option<Command> {
         if self.level == 1 {
             return None;

@@ -1,4 +1,4 @@
-//! What exceeds a datagram, or deletes a prefix, among nodes that have no long commands.
+//! Changes that exceed a datagram or delete a prefix, on nodes without long commands.
 
 use coracle_store::{Change, Store, StoreError};
 
