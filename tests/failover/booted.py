@@ -1,4 +1,4 @@
-"""Machines with systemd in a clean Debian, and terminals that do what a page says."""
+"""Machines with systemd on a clean Debian, and terminals that follow a page's instructions."""
 
 import contextlib
 import os
@@ -136,7 +136,7 @@ def section(page: str, heading: str) -> str:
 
 
 def as_shown(expected: str, output: str) -> dict[str, str] | None:
-    """The words that stand where a page has names, if the output is as the page shows it."""
+    """The values of a page's placeholders, if the output matches the page."""
     names = re.findall(r"<(\w+)>", expected)
     found = re.fullmatch(re.sub(r"<\w+>", r"(\\S+)", re.escape(expected)), output)
     return dict(zip(names, found.groups())) if found else None
@@ -155,7 +155,7 @@ def debians(
         subprocess.run(
             ["tar", "--extract", f"--file={archive(packages)}", f"--directory={files}"], check=True
         )
-        # As images for boards have it.
+        # As in images for boards.
         user = ["useradd", "--create-home", "--shell=/bin/bash", "pi"]
         subprocess.run(["chroot", files, *user], check=True)
         (files / "etc/sudoers.d/pi").write_text("pi ALL=(ALL) NOPASSWD: ALL\n")

@@ -17,7 +17,7 @@ from typing import TypeVar
 
 
 class Machine:
-    """One machine: its first process holds all others, which end with it as at a loss of power."""
+    """One machine. Its first process contains all others, which die with it as in a power loss."""
 
     def __init__(self, network: str, place: int, folder: pathlib.Path) -> None:
         self.place = place
@@ -37,7 +37,7 @@ class Machine:
         _ip("-n", self.network, "link", "set", "lo", "up")
 
     def boot(self) -> None:
-        """Starts the machine: it has its directories as they were, and its own address only."""
+        """Starts the machine with its old directories, and only its own address."""
         _ip("-n", self.network, "addr", "flush", "dev", "eth0")
         _ip("-n", self.network, "addr", "add", f"{self.address}/24", "dev", "eth0")
         _ip("-n", self.network, "link", "set", "eth0", "up")
@@ -135,7 +135,7 @@ class Machine:
         """The processes of coracle as node, hold or guard, and all others as command."""
         found = collections.defaultdict[str, list[int]](list)
         for process, name in self.processes().items():
-            # One that has ended has no words.
+            # A process that has exited has no command line.
             with contextlib.suppress(OSError):
                 words = pathlib.Path(f"/proc/{process}/cmdline").read_text().split("\0")
                 part = words[1] if len(words) > 1 and words[1] in ("node", "hold") else "guard"
@@ -143,7 +143,7 @@ class Machine:
         return found
 
     def drop(self, datagrams: str) -> None:
-        """Loses what arrives and is like this, in the words of nft."""
+        """Drops incoming packets that match this nft expression."""
         rules = [
             "add table ip faults",
             "add chain ip faults input { type filter hook input priority 0; }",
@@ -222,7 +222,7 @@ def memory(processes: Iterable[int]) -> int:
 
 
 def until(is_so: Callable[[], bool], what: str, seconds: float = 60, pause: float = 0.002) -> None:
-    """Waits until something is so."""
+    """Waits until a condition holds."""
     deadline = time.monotonic() + seconds
     while not is_so():
         if time.monotonic() > deadline:

@@ -1,4 +1,4 @@
-"""Systems that run a service on one of several machines, each started as by its users."""
+"""Systems that run a service on one of several machines, each started as its users would."""
 
 import dataclasses
 import json
@@ -94,7 +94,7 @@ class Coracle(System):
 
 
 class ShortCoracle(Coracle):
-    """The shortest lock that there is."""
+    """The shortest possible lock."""
 
     lock_options = ("--ttl", "3s")
 
@@ -204,7 +204,7 @@ class ShortKeepalived(Keepalived):
 
 @dataclasses.dataclass(frozen=True)
 class Subject:
-    """A system as it comes, and with the shortest times that it takes."""
+    """A system with its defaults, and with the shortest timeouts that it accepts."""
 
     name: str
     version: list[str]

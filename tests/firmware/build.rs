@@ -11,8 +11,8 @@ fn main() {
     for kind in ["tests", "examples", "bin=cost", "bin=witness_cost"] {
         println!("cargo:rustc-link-arg-{kind}=-Tdefmt.x");
     }
-    // The tests run on QEMU's mps2-an385: a rule holds a whole cluster and all of its mail, which no
-    // member does. The images that are measured have what a TI LM3S6965 has.
+    // The tests run on QEMU's mps2-an385, because a rule holds a whole cluster and its datagrams.
+    // The measured images have the memory of a TI LM3S6965.
     for (kind, flash, ram, stack) in [
         ("tests", "4M", "4M", "1M"),
         ("examples", "256K", "64K", "27K"),

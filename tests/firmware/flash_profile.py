@@ -58,7 +58,7 @@ def chains(lines: list[str]):
 
 
 def owner(frames: list[tuple[str, str]]) -> tuple[str, str]:
-    """The file and the function that an instruction is laid to."""
+    """The file and the function that an instruction is attributed to."""
     for function, place in frames:
         if match := CORE.search(place):
             name = GENERIC.sub("", function)

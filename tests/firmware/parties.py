@@ -66,7 +66,7 @@ class Party:
         self.process.send_signal(signal.SIGCONT)
 
     def lose_data(self) -> None:
-        """Takes away what it has stored."""
+        """Deletes its stored data."""
         raise NotImplementedError
 
     def status(self) -> dict[str, Any]:
@@ -141,7 +141,7 @@ class Board(Party):
 
 
 class Witness(Board):
-    """One that votes, and holds nothing. Its leader is asked about it, since it answers no questions."""
+    """A witness. It answers no requests, so its status comes from the leader."""
 
     image = "networked-witness"
 
@@ -155,7 +155,7 @@ class Witness(Board):
 
 
 class Cluster:
-    """Members that know each other, and whoever asks them."""
+    """The members of a cluster, and their clients."""
 
     def __init__(self, folder: pathlib.Path, kinds: tuple[type[Party], ...]) -> None:
         self.folder = folder
@@ -201,7 +201,7 @@ class Cluster:
         return asked.stdout.strip()
 
     def waits(self) -> bool:
-        """Whether commands are not done now. One of them may take effect later."""
+        """Whether commands currently fail. One of them may take effect later."""
         asked = self.run("client", "--timeout", "1500ms", "--servers", self.addresses(), "add", "0")
         return asked.returncode in (1, 3)
 
@@ -230,7 +230,7 @@ class Cluster:
         until(leads, f"leader {party.id}")
 
     def is_whole(self) -> bool:
-        """Whether all are members, in the life that they have now, and hold everything."""
+        """Whether all are members in their current incarnations, and have caught up."""
         told = [it.status() for it in self.parties]
         if not all(told) or len({it["leader"] for it in told}) != 1 or not told[0]["leader"]:
             return False
@@ -240,7 +240,7 @@ class Cluster:
         return hold and sorted(lives) == sorted(self.voters().values())
 
     def voters(self) -> dict[int, str]:
-        """The lives that vote, by member; nothing while a change of members is not committed."""
+        """The voting incarnations by member, or nothing while a membership change is uncommitted."""
         listed = self.run("member", "list", "--json", "--servers", self.addresses())
         told = json.loads(listed.stdout) if listed.returncode == 0 else {}
         voters = [it for it in told.get("members", ()) if it["part"] == "voter"]
@@ -262,7 +262,7 @@ def free_ports(count: int) -> list[int]:
 
 
 def until(is_so: Callable[[], bool], what: str, seconds: float = 30) -> None:
-    """Waits until something is so."""
+    """Waits until a condition holds."""
     deadline = time.monotonic() + seconds
     while not is_so():
         if time.monotonic() > deadline:

@@ -21,7 +21,7 @@ ENDS = re.compile(r"^core::panicking::|_fail(ed)?$|rust_begin_unwind")
 
 
 class Function:
-    """One function: what it takes itself, and whom it calls."""
+    """One function: its own stack usage, and its callees."""
 
     def __init__(self, address: int, name: str):
         self.address = address
@@ -64,7 +64,7 @@ def step(function: Function, operation: str, operands: str) -> None:
         function.frame += int(match[1])
     elif re.fullmatch(r"bl|b|b(eq|ne|cs|cc|mi|pl|vs|vc|hi|ls|ge|lt|gt|le|al)|cbn?z", operation):
         match = TARGET.search(operands)
-        # A branch to its own start is a loop and no call.
+        # A branch to its own start is a loop, not a call.
         if match and (operation == "bl" or int(match[1], 16) != function.address):
             function.callees.add(int(match[1], 16))
     elif operation == "blx" or (operation == "bx" and operands != "lr"):
@@ -113,7 +113,7 @@ def words(image: str) -> set[int]:
 
 
 def deepest(functions: dict[int, Function], name: str) -> tuple[int, list[Function]]:
-    """The most bytes of stack below the caller of a function, and the path that takes them."""
+    """The maximum stack usage below a function's caller, and the call path that reaches it."""
     known: dict[int, tuple[int, list[Function]]] = {}
 
     def visit(address: int, path: tuple[int, ...]) -> tuple[int, list[Function]]:

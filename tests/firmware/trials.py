@@ -1,4 +1,4 @@
-"""Tests that start processes: each has its time, and ends what it has started."""
+"""Tests that start processes. Each has a time limit, and stops what it has started."""
 
 import functools
 import signal
@@ -30,7 +30,7 @@ def test_with_each(it: Callable[[type[Board]], None]) -> Callable[[type[Board]],
 
 
 def run(words: list[str]) -> None:
-    """Runs those whose names have one of these words in them, or all, and ends the program."""
+    """Runs the tests whose names contain one of these words, or all, and exits."""
     chosen = {name: it for name, it in TESTS.items() if any(word in name for word in words or [""])}
     # This also ends the running processes.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))

@@ -2,8 +2,8 @@
 //! byte, and a prefix of the unsynced name changes survives. A file uses space only where it was
 //! written, and only while it has a name or is open.
 //!
-//! A sync that fails leaves on the disk what a crash would, and all is read as it was written. As
-//! on Linux no later sync writes it, but for the pages that are written to again.
+//! A failed sync leaves on disk what a crash would, while reads still return all written data. As
+//! on Linux, a later sync stores only the pages that were written again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -70,7 +70,7 @@ impl Fake {
         self.0.lock().unwrap()
     }
 
-    /// Whether the log's end is recorded, and all that was written is durable but for the last mark.
+    /// Whether the log's end is recorded, and all writes are durable except the last mark.
     pub fn is_settled(&self) -> bool {
         let world = self.world();
         let Some(end) = world.durable_names.get("end") else { return false };
@@ -104,7 +104,7 @@ impl Fake {
         self.world().syncs
     }
 
-    /// The power goes in the middle of this step.
+    /// The step during which the power fails.
     pub fn die_at(&self, step: u64) {
         self.world().dies_at = Some(step);
     }
@@ -114,7 +114,7 @@ impl Fake {
         self.world().fails_at = Some((step, kind));
     }
 
-    /// All files together take no more bytes than this.
+    /// The capacity for all files, in bytes.
     pub fn limit(&self, room: Option<usize>) {
         self.world().room = room;
     }
@@ -151,7 +151,7 @@ impl Fake {
         self.crash(|number| number < kept, chance)
     }
 
-    /// The same on a file system that keeps changes of names in any order.
+    /// Like a power loss, on a file system that may reorder name changes.
     pub fn after_unordered_crash(&self, chance: &mut impl Rng) -> Self {
         let kept = chance.next_u64();
         self.crash(|number| kept >> (number % 64) & 1 == 1, chance)
@@ -186,7 +186,7 @@ impl Fake {
         world.names.get(name).map(|place| world.contents[*place].now.clone())
     }
 
-    /// Puts other bytes in the place of a file's, durably.
+    /// Durably replaces a file's contents.
     pub fn replace(&self, name: &str, bytes: Vec<u8>) {
         let mut world = self.world();
         let place = world.names[name];
@@ -195,7 +195,7 @@ impl Fake {
         world.contents[place] = Contents { now: bytes, durable, users, ..Contents::default() };
     }
 
-    /// The disk has other bytes of a file than are read, and the system does not know.
+    /// Makes a file's bytes on disk silently differ from those that reads return.
     pub fn lose(&self, name: &str, durable: Vec<u8>) {
         let mut world = self.world();
         let place = world.names[name];
@@ -209,7 +209,7 @@ impl Fake {
         world.contents[place].bad.insert(offset / PAGE);
     }
 
-    /// Changes something, unless the power goes or the step fails; then perhaps all the same.
+    /// Applies a change. If the power or the step fails, it may or may not be applied.
     fn change(&self, act: impl FnOnce(&mut World)) -> io::Result<()> {
         Self::change_in(self.world(), act)
     }
@@ -233,7 +233,7 @@ impl Fake {
         Ok(())
     }
 
-    /// Makes something durable, unless the power goes before.
+    /// Makes something durable, unless the power fails first.
     fn sync(&self, act: impl FnOnce(&mut World)) -> io::Result<()> {
         let (is_alive, step) = {
             let mut world = self.world();
@@ -261,7 +261,7 @@ impl Contents {
         (offset + length).saturating_sub(self.now.len()) + filled * PAGE
     }
 
-    /// All pages that were written to are on the disk.
+    /// All dirty pages are on the disk.
     fn sync(&mut self) {
         for write in std::mem::take(&mut self.pending) {
             match write {
@@ -276,7 +276,7 @@ impl Contents {
         set_length(&mut self.durable, self.now.len());
     }
 
-    /// Any of it is on the disk, and the system takes all of it to be there.
+    /// Any part may be on the disk, but the system treats all of it as clean.
     fn fail_to_sync(&mut self, chance: &mut impl Rng) {
         self.durable = self.after_crash(chance).durable;
         self.pending.clear();
@@ -408,7 +408,7 @@ impl FakeFile {
 
 impl Drop for FakeFile {
     fn drop(&mut self) {
-        // A test that fails may hold it.
+        // A failing test may have poisoned the lock.
         if let Ok(mut world) = self.world.0.lock() {
             world.contents[self.place].users -= 1;
         }
@@ -439,7 +439,7 @@ impl File for FakeFile {
         if world.room.is_some_and(|room| world.used() + more > room) {
             return Err(ErrorKind::StorageFull.into());
         }
-        // Another thread must not take the same room meanwhile.
+        // Another thread must not allocate the same space in the meantime.
         Fake::change_in(world, |world| {
             let contents = &mut world.contents[place];
             put(&mut contents.now, offset, bytes);
@@ -478,7 +478,8 @@ fn pages(offset: usize, length: usize) -> Range<usize> {
     offset / PAGE..(offset + length).div_ceil(PAGE)
 }
 
-/// As `resize`, which a test's build does byte by byte: that would double the time of these tests.
+/// Like `resize`, which works byte by byte in a test build and would double the time of these
+/// tests.
 fn set_length(bytes: &mut Vec<u8>, length: usize) {
     bytes.truncate(length);
     bytes.extend_from_slice(&vec![0; length - bytes.len()]);
@@ -506,7 +507,7 @@ fn cut(chance: &mut impl Rng, length: usize) -> usize {
     below(chance, most + 1)
 }
 
-/// A number below this one.
+/// A random number below this bound.
 pub fn below(chance: &mut impl Rng, limit: usize) -> usize {
     usize::try_from(chance.next_u64() % limit as u64).unwrap()
 }

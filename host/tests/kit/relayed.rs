@@ -10,17 +10,17 @@ use coracle_udp::{Client, Faults, Relay, Way};
 
 use crate::kit::{CORACLE, Cluster, Process, awaited};
 
-/// The places among the ends of three nodes.
+/// The relay's endpoint indices of three nodes.
 pub const NODES: [usize; 3] = [0, 1, 2];
 
 /// Node processes that know each other under the relay's addresses.
 pub struct Relayed {
     pub nodes: Cluster,
-    /// The network. It ends after the processes.
+    /// The network. It is dropped after the processes.
     pub relay: Relay,
     /// Each node's own address, which bypasses the lossy relay.
     pub addresses: Vec<SocketAddr>,
-    /// The keys of clients, where datagrams are sealed.
+    /// The clients' keys, if datagrams are sealed.
     pub keys: Option<Keyring>,
     /// Each node's extra arguments.
     more: Vec<Vec<String>>,
@@ -63,11 +63,11 @@ impl Relayed {
         let mut nodes = Cluster::of(founders).spare(count - founders).with(&["--init_value", "0"]);
         let addresses: Vec<_> = (0..count).map(|place| nodes.address(place)).collect();
         let any = |_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        // Behind the others there is one client for each node, for questions and last reads.
+        // After the others comes one client per node, for status requests and final reads.
         let sockets: Vec<UdpSocket> = (0..clients + count).map(any).collect();
         let mut clients: Vec<SocketAddr> =
             sockets.iter().map(|socket| socket.local_addr().unwrap()).collect();
-        // A node that joins asks from another port than its own.
+        // A joining node sends its request from a different port.
         let guests = if founders < count { GUESTS } else { 0 };
         clients.extend([SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)); GUESTS].iter().take(guests));
         let relay = Relay::start(seed, &addresses, &clients).unwrap();
@@ -84,12 +84,12 @@ impl Relayed {
         Self { nodes, relay, addresses, keys: None, more, joins, sockets, asked: AtomicU64::new(0) }
     }
 
-    /// From its next start on this node joins the others, if it has no data.
+    /// Makes this node join the others at later starts, if it has no data.
     pub fn is_to_join(&mut self, place: usize) {
         self.joins[place] = true;
     }
 
-    /// Ends these nodes as a power cut would, all at once.
+    /// Kills these nodes all at once, like a power cut.
     pub fn kill(&mut self, places: &[usize]) {
         places.iter().for_each(|place| self.nodes[*place].kill());
     }
@@ -127,7 +127,7 @@ impl Relayed {
         self.client_on(socket, &addresses, place as u64)
     }
 
-    /// Makes clients at this place, one after the other, each with a session of its own.
+    /// Returns a factory of clients at this index, each with its own session.
     pub fn clients(&self, place: usize) -> impl FnMut() -> Client + Send + use<> {
         let addresses = self.nodes.advertised.clone();
         let socket = self.sockets[place].try_clone().unwrap();
@@ -144,7 +144,7 @@ impl Relayed {
         let place = self.sockets.len() - count + node;
         let address = self.relay.address(node);
         let socket = self.sockets[place].try_clone().unwrap();
-        // Each is another one, lest it takes a late answer to one before for its own.
+        // Each has a new identity, so that it ignores late answers to its predecessors.
         let seed = 100 + self.asked.fetch_add(1, Ordering::Relaxed);
         self.client_on(socket, &[address], seed)
     }

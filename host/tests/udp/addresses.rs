@@ -1,4 +1,4 @@
-//! A machine with several addresses: whoever asks takes no answer from another one than it has asked.
+//! A machine with several addresses. A client accepts answers only from the address that it asked.
 
 use std::net::{Ipv4Addr, UdpSocket};
 
@@ -23,7 +23,7 @@ fn answers_that_leave_together_leave_each_from_the_address_that_was_asked() {
     let asking: Vec<UdpSocket> = (0..ASKED)
         .map(|number| {
             let socket = bind();
-            // From now on the system drops what comes from elsewhere.
+            // From now on, the system drops datagrams from other addresses.
             socket.connect((Ipv4Addr::new(127, 0, 0, 2 + number % 2), port)).unwrap();
             socket.send(&question(number)).unwrap();
             socket
@@ -37,7 +37,7 @@ fn answers_that_leave_together_leave_each_from_the_address_that_was_asked() {
     }
 }
 
-/// A datagram that asks a node how it is.
+/// A status request.
 fn question(client: u8) -> Vec<u8> {
     let route = ClientRoute {
         cluster: ClusterId(u64::from_le_bytes(*b"coracle\0")),

@@ -18,9 +18,9 @@ use crate::flood::key_file;
 use crate::kit::relayed::{NODES, Relayed};
 use crate::kit::{CORACLE, PATIENCE, STEADY, awaited, eventually};
 
-/// Three nodes with a key that store everything, and what they store.
+/// Three durable nodes with a key, and their directories.
 struct Sealed {
-    // The processes end before their files go.
+    // The processes are dropped before their files.
     cluster: Relayed,
     folder: TempDir,
 }
@@ -114,7 +114,7 @@ fn heartbeats_of_a_dead_leader_that_are_repeated_delay_no_election() {
         let mut client = sealed.cluster.client(0);
         client.add(&BigInt::from(1), PATIENCE).unwrap();
         NODES.iter().for_each(|place| sealed.wait_for(*place));
-        // Of its last second: whoever believed one of them would wait for it.
+        // Messages from its last second: a node that believed one would keep waiting for it.
         let heard = tap.heard();
         let is_its = |passed: &&Passed| passed.way.from == leader && passed.way.to < 3;
         let last: Vec<&Passed> = heard.iter().rev().filter(is_its).take(100).collect();
@@ -251,13 +251,14 @@ impl Stranger {
         self.0.send(datagram).unwrap();
     }
 
-    /// Sends a copied greeting: its answer is the first one, though the node has heard all before it.
+    /// Replays a greeting. Its answer is the first, although the node has received all earlier
+    /// datagrams.
     fn expect_one_challenge(&self, greeting: &[u8]) {
         self.send(greeting);
         let mut buffer = [0; 2000];
         let length = self.0.recv(&mut buffer).unwrap();
         assert_eq!((length, buffer[0]), (50, 4), "{:?}", &buffer[..length]);
-        // Its echo is the count of that greeting, and of no other one.
+        // The answer echoes the counter of that greeting only.
         assert_eq!(buffer[28..34], greeting[2..8]);
         self.0.set_nonblocking(true).unwrap();
         assert!(self.0.recv(&mut buffer).is_err(), "a second answer");
@@ -271,5 +272,5 @@ fn is_greeting(datagram: &[u8]) -> bool {
 
 const CLIENTS: usize = 3;
 const ELECTIONS: usize = 3;
-/// Some ten times as long as one takes, for busy machines.
+/// About ten times the usual duration, for busy machines.
 const LONGEST_ELECTION: Duration = Duration::from_secs(5);

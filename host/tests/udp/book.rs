@@ -25,7 +25,7 @@ pub struct Book {
     is_over: AtomicBool,
     /// The pause between a client's rounds.
     pause: Duration,
-    /// Whether clients wait for a write as long as a test waits for anything.
+    /// Whether clients wait for a write for the test's full time limit.
     is_patient: bool,
 }
 
@@ -39,12 +39,12 @@ pub enum Until {
 }
 
 impl Book {
-    /// Books of clients that wait so long between their rounds.
+    /// A ledger whose clients pause this long between rounds.
     pub fn paced(pause: Duration) -> Self {
         Self { pause, ..Self::default() }
     }
 
-    /// Books of clients that do not give up a write after [`WRITE_LIMIT`].
+    /// A ledger whose clients do not give up a write after [`WRITE_LIMIT`].
     pub fn patient() -> Self {
         Self { is_patient: true, ..Self::default() }
     }
@@ -87,8 +87,8 @@ impl Book {
         self.ledger.lock().unwrap().acknowledged()
     }
 
-    /// Every acknowledged addition counts once on each of these nodes, all of them agree, and there
-    /// is an order that explains all answers.
+    /// Checks that each acknowledged addition counts once on each of these nodes, that they agree,
+    /// and that the history is linearizable.
     #[track_caller]
     pub fn check(&self, cluster: &Relayed, nodes: &[usize]) {
         let read = |node: &usize| cluster.client_of(*node).integer(PATIENCE).unwrap();

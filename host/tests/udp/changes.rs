@@ -1,5 +1,5 @@
-//! Changes with conditions, several keys at once, and lists, while nodes that store their state are killed and
-//! paused and the network loses.
+//! Conditional changes, transactions and lists on a lossy network, while durable nodes are killed
+//! and paused.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -61,7 +61,7 @@ fn changes_with_conditions_and_lists_are_linearizable_through_loss_kills_and_pau
     assert!(history.is_linearizable(), "no order explains all answers: {history:?}");
 }
 
-/// Changes keys at random: mostly under the condition that they are as this client has seen them last.
+/// Changes random keys, mostly on the condition that they are as this client last saw them.
 fn work(client: &mut Client, place: u64, history: &Mutex<ChangeHistory>, is_over: &AtomicBool) {
     let mut random = ChaCha8Rng::seed_from_u64(place);
     let mut seen = Values::default();

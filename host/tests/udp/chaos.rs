@@ -1,5 +1,5 @@
-//! Everything at once: datagrams that are lost, links and nodes that are cut off, processes that stand still and
-//! are killed, disks that are full, and members that come, go and lose their data, while clients are at work.
+//! All faults at once, under client load: lost datagrams, cut links and nodes, paused and killed
+//! processes, full disks, and members that join, leave and lose their data.
 
 mod disks;
 mod members;
@@ -38,7 +38,7 @@ fn survive(seed: u64, operations: u64) {
     let started = Instant::now();
     let disks = Disks::new(PLACES);
     let more = |place: usize| {
-        // Small logs, so that there are many snapshots, and members come by one.
+        // Small logs cause many snapshots, and new members need one.
         let limits = ["--log-bytes=64KiB", "--log-entries=256", "--log=info"];
         let data = format!("--data-dir={}", disks.path(place).display());
         limits.map(str::to_owned).into_iter().chain([data]).collect()
@@ -67,7 +67,7 @@ fn survive(seed: u64, operations: u64) {
     assert_eq!(work.check(), Ok(()), "seed {seed}");
 }
 
-/// Nodes that there may be; each has a place of its own on the network.
+/// The maximum number of nodes. Each has its own endpoint on the network.
 const PLACES: usize = 6;
-/// Answers that must come whenever troubles have ended.
+/// The number of answers required whenever the faults have ended.
 const RECOVERED: usize = 20;

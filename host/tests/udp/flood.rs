@@ -1,4 +1,4 @@
-//! `coracle bench` beside garbage and restarts, with a key: counts are judged here, and times are not.
+//! `coracle bench` with a key, garbage and restarts. Only counts are checked, not times.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use crate::kit::{Process, measured};
 
-/// A file with a new key, which goes with its directory.
+/// A file with a new key, removed with its directory.
 pub fn key_file() -> (TempDir, String) {
     let folder = TempDir::new().unwrap();
     let path = folder.path().join("key");

@@ -1,4 +1,4 @@
-//! Networks that lose, double, delay and reorder from the first datagram on.
+//! Networks that drop, duplicate, delay and reorder datagrams from the start.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use coracle_udp::{Counts, Faults};
 use crate::book::{Book, Until};
 use crate::kit::relayed::{NODES, Relayed};
 
-/// Three clients have their commands done on such a network, and everything adds up.
+/// Three clients complete their commands on such a network, and the results add up.
 fn works(seed: u64, faults: Faults, rounds: usize) -> Counts {
     let trio = Relayed::start(seed, 3, CLIENTS, faults);
     let book = Book::patient();

@@ -1,4 +1,5 @@
-//! Real processes with a network between them that loses, doubles, delays, reorders and cuts.
+//! Real processes on a network that drops, duplicates, delays and reorders datagrams, and cuts
+//! links.
 
 mod addresses;
 mod adversary;

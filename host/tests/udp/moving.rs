@@ -1,4 +1,4 @@
-//! Machines whose addresses change, and names that change with them or are not there yet.
+//! Machines whose addresses change, and names that follow them or do not resolve yet.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +11,7 @@ use crate::namespace::{Namespace, run};
 /// Machines on one switch, each with an address and with names of its own.
 struct Machines {
     all: Vec<Namespace>,
-    /// Holds their directories, and what they know of names.
+    /// Holds their directories and name tables.
     folder: TempDir,
     _switch: Namespace,
 }
@@ -42,7 +42,7 @@ impl Machines {
         self.all[id - 1].inside("ip", words);
     }
 
-    /// The machine loses its address, and has this one from now on.
+    /// Replaces the machine's address.
     fn renumber(&self, id: usize, last: usize) {
         self.inside(id, &["address", "flush", "dev", "eth0"]);
         self.inside(id, &["address", "add", &format!("10.41.0.{last}/24"), "dev", "eth0"]);
@@ -72,7 +72,7 @@ impl Machines {
         Process::start_program("ip", &[&start[..], &node, &stored, more].concat())
     }
 
-    /// Runs the program on a machine; what it prints.
+    /// Runs the program on a machine, and returns its output.
     fn ask(&self, id: usize, words: &[&str]) -> String {
         let start = ["netns", "exec", self.all[id - 1].name(), CORACLE];
         run("ip", &[&start[..], words].concat())

@@ -1,4 +1,4 @@
-//! The same in a network namespace of its own, where the kernel loses datagrams.
+//! Tests in a network namespace, where the kernel drops datagrams.
 
 use std::fs::File;
 use std::os::fd::AsFd;
@@ -12,7 +12,7 @@ use crate::book::{Book, Until};
 use crate::kit::PATIENCE;
 use crate::kit::relayed::{NODES, Relayed};
 
-/// A network namespace with a loopback interface; it goes with its guard.
+/// A network namespace with a loopback interface, removed on drop.
 pub struct Namespace {
     name: String,
 }
@@ -85,7 +85,7 @@ fn works_while_the_kernel_loses(of_thousand: u32, rounds: usize) {
             namespace.enter();
             namespace.lose(of_thousand);
             let trio = Relayed::start(1, 3, CLIENTS, Faults::default());
-            // To form a cluster may take longer than a client waits for one command.
+            // Forming a cluster may take longer than a client waits for one command.
             trio.client_of(NODES[0]).integer(PATIENCE).unwrap();
             let book = Book::default();
             book.keep(&trio, CLIENTS, Until::Rounds(rounds), || {});

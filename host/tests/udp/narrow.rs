@@ -1,5 +1,5 @@
-//! A path between two networks that takes smaller datagrams than the nodes send, as tunnels do, and whose
-//! router keeps that to itself.
+//! A path between two networks with a smaller MTU than the nodes use, like a tunnel, whose router
+//! drops large datagrams silently.
 
 use coracle_udp::{Faults, Way};
 
@@ -22,7 +22,8 @@ fn a_follower_that_gets_no_large_datagrams_catches_up_and_the_log_says_why() {
     assert_eq!(cluster.status_of(leader).term, term, "it costs no election");
 }
 
-/// A node is cut off while others take more entries than fit one datagram, and gets them then.
+/// A node is cut off while the others commit more entries than fit one datagram, and then catches
+/// up.
 fn miss_entries(cluster: &Relayed, leader: usize, behind: usize) {
     let set = |faults: Faults| {
         for other in NODES.into_iter().filter(|other| *other != behind) {
@@ -82,7 +83,7 @@ fn in_a_namespace_behind_a_narrow_path_large_commands_arrive() {
         run("ip", &[&start[..], &["--servers", &at.join(",")], words].concat())
     };
     client(&["add", "1"]);
-    // From whichever side it is led, some of them cross the router.
+    // Some of them cross the router, whichever side leads.
     for key in ["one", "two", "three"] {
         client(&["set", key, &value]);
     }

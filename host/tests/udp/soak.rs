@@ -17,8 +17,8 @@ use crate::kit::{CORACLE, PATIENCE, Process, SetOnDrop, eventually};
 use load::Load;
 use usage::Used;
 
-/// `SOAK_MINUTES` says how long it takes: an hour, if it says nothing. In less than half of one it fails, since the
-/// 65,536 changes that nodes remember take more than a quarter of that to fill their memory.
+/// `SOAK_MINUTES` sets the duration; the default is an hour. Less than half an hour fails, since
+/// the history of 65,536 changes would still be filling after the first quarter.
 #[test]
 #[ignore = "takes an hour: run tests/run soak"]
 fn nothing_that_a_node_uses_goes_on_growing() {
@@ -78,11 +78,11 @@ fn nothing_that_a_node_uses_goes_on_growing() {
         })
         .collect();
     assert!(growing.is_empty(), "these go on growing: {}", growing.join(", "));
-    // A tenth of what was meant to be is enough for a slow machine, and more than nothing.
+    // A tenth of the planned load is enough on a slow machine, and still shows progress.
     assert!(done > span.as_secs() * 50, "there was hardly any load: {done} operations");
 }
 
-/// A process that is a client once, at an address of its own.
+/// A process that acts as a client once, from its own address.
 fn come_and_go(cluster: &Relayed) {
     let servers: Vec<String> = cluster.addresses.iter().map(ToString::to_string).collect();
     let asking = ["client", "--servers", &servers.join(","), "--timeout", "20s", "add", "1"];
@@ -97,7 +97,7 @@ fn come_and_go(cluster: &Relayed) {
     assert!(is_answered, "{said}");
 }
 
-/// Kills the third node and starts it again; it does not lead. The others live as long as the test.
+/// Kills and restarts the third node, which does not lead. The others run for the whole test.
 fn restart(cluster: &mut Relayed) {
     let is_follower = eventually(|| {
         let leader = cluster.leader(&NODES);
@@ -115,6 +115,6 @@ fn restart(cluster: &mut Relayed) {
 const ATTEMPTS: usize = 10;
 /// The interval between measurements.
 const SAMPLES: u32 = 1200;
-/// After how many samples a node is restarted: 24 times in all.
+/// The number of samples between restarts, for 24 restarts in all.
 const RESTART_EVERY: u32 = 50;
 const RESTARTED: usize = 2;

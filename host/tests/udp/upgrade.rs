@@ -1,5 +1,5 @@
-//! A rolling upgrade: nodes of an earlier version are replaced by today's one by one, and one of them
-//! goes back, while clients are at work and leaders are killed.
+//! A rolling upgrade under client load, while leaders are killed: nodes of an earlier version are
+//! replaced one by one, and one of them is rolled back.
 
 mod latest;
 mod older;
@@ -16,7 +16,7 @@ use crate::kit::{CORACLE, Cluster, Ended, Process, eventually, run};
 fn replace_beside_a_witness(release: &str) {
     let earlier = program_of(release);
     let mut team = Cluster::of(3).durable().witness().no_console();
-    // A leader counts on a server again when that lacks little, and not only when it lacks nothing.
+    // A leader relies on a server again once it has nearly caught up.
     let await_whole = |team: &Cluster| {
         let started = Stopwatch::start();
         let has_caught_up = eventually(|| {
@@ -163,9 +163,9 @@ fn goes_on(cluster: &Relayed, book: &Book, place: usize) {
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CLIENTS: usize = 3;
-/// The place of the third vote, where it has no data.
+/// The index of the third voter, if it is a witness.
 const WITNESS: usize = 2;
-/// The books have room for a minute.
+/// The ledger has room for a minute of work.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The time limit for electing a leader, and for a node to have the value.
 const SOON: Duration = Duration::from_secs(10);

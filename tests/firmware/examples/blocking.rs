@@ -1,9 +1,9 @@
 //! A whole member as one loop, without an executor and without an operating system: for a board with
 //! a serial line that all members share. It links only if no panic can be reached.
 //!
-//! The loop is what `coracle`'s documentation says of drivers: first the time, then every datagram
-//! that has arrived, then whatever there is to do, until nothing is left. A board with an interrupt
-//! for its line and a timer for `Node::next_timeout` would sleep where this one goes round.
+//! The loop follows `coracle`'s documentation for drivers: advance the time, receive all datagrams,
+//! and poll until the node is idle. A board with a receive interrupt and a timer for
+//! `Node::next_timeout` would sleep where this one spins.
 #![no_std]
 #![no_main]
 
@@ -22,7 +22,7 @@ coracle_firmware::never_panicking!();
 const OWN: NodeId = NodeId(1);
 const OTHERS: [NodeId; 2] = [NodeId(2), NodeId(3)];
 
-/// The largest datagram, in bytes: what the line carries, and the size of the one buffer.
+/// The largest datagram that the line carries, in bytes, and the size of the only buffer.
 const DATAGRAM: u16 = 512;
 
 /// The log's bytes, and its slots, one for each entry. All zeros: it takes no flash, and in a static
@@ -115,8 +115,8 @@ fn main() -> ! {
     }
 }
 
-/// The member, made where it stays. Random numbers must differ from board to board and from start to
-/// start, for identities are drawn from them: a product has a source of them, or counts its starts.
+/// Constructs the member in place. Identities come from random numbers, which must differ between
+/// boards and between starts. A product needs an entropy source, or a count of its starts.
 #[inline(never)]
 fn set_up() -> Option<&'static mut Member> {
     let mut options = Options::new(ClusterId(7), OWN, Timing::from_heartbeat(Ticks(50)));

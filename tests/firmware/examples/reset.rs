@@ -3,12 +3,12 @@
 //! reset, and the next start resumes from it. After any other stop there is no image, so the member
 //! is new, and the others replace the old one with it.
 //!
-//! Here a cluster of one resets itself twice. After the first reset its life and its sum must be as
-//! they were; before the second one a bit of the image is flipped, as memory without power may flip
-//! it, and then there must be a new life. The program ends with status 0.
+//! Here a cluster of one resets itself twice. The first reset must keep its incarnation and its
+//! sum. Before the second, a bit of the image is flipped, as in unpowered memory, so the member
+//! must get a new incarnation. The program exits with status 0.
 //!
-//! A data cache, as a Cortex-M7 has, must be cleaned twice: when the image was taken up, before the
-//! member says anything, and when a new one was left, before the reset.
+//! A data cache, such as a Cortex-M7's, must be cleaned twice: after the image is consumed and
+//! before the member sends anything, and after a new image is written and before the reset.
 #![no_std]
 #![no_main]
 
@@ -37,13 +37,13 @@ static MEMBER: StaticCell<Member> = StaticCell::new();
 struct Kept {
     /// The number of starts, and its complement, which distinguishes it from arbitrary contents.
     starts: [u32; 2],
-    /// The life before, for the comparison.
+    /// The previous incarnation, for comparison.
     life: Incarnation,
     /// As long as the log and the sessions, and some 250 bytes more.
     image: [u8; 5000],
 }
 
-/// The runtime sets neither to zero nor to anything what is in this section.
+/// The runtime does not initialise this section.
 #[unsafe(link_section = ".uninit.kept")]
 static mut KEPT: MaybeUninit<Kept> = MaybeUninit::uninit();
 
@@ -57,8 +57,8 @@ fn main() -> ! {
 
     let member = set_up(starts);
     let resumed = member.resume(&mut kept.image);
-    // Behind the cache the image may still be whole, and the next start would take it up again: the
-    // same life twice. So this comes before the member is polled for the first time.
+    // The image may still be intact in the memory behind the cache, and the next start would resume
+    // the same incarnation again. So clean the cache before the member is first polled.
     write_back(&mut SCB, kept);
     let life = member.raft().member().incarnation;
     serve(member);
@@ -88,7 +88,7 @@ fn write_back(scb: &mut SCB, kept: &Kept) {
     }
 }
 
-/// A blank member. Its randomness must differ from start to start: a product has a source of it.
+/// A blank member. Its randomness must differ between starts, so a product needs an entropy source.
 #[inline(never)]
 fn set_up(starts: u32) -> &'static mut Member {
     let options = Options::new(ClusterId(7), NodeId(1), Timing::from_heartbeat(Ticks(50)));

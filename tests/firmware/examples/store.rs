@@ -58,7 +58,7 @@ fn main() -> ! {
     serve(member, &mut Clock::new(peripherals.SYST))
 }
 
-/// The member, made where it stays. The board's clock counts milliseconds.
+/// Constructs the member in place. The board's clock counts milliseconds.
 #[inline(never)]
 fn set_up() -> Option<&'static mut Member> {
     let mut options = Options::new(ClusterId(7), OWN, Timing::from_heartbeat(Ticks(50)));

@@ -1,6 +1,5 @@
-//! A whole member as one task, in the manner of embassy. The core has no executor and needs none: a
-//! member waits for a datagram or for its next timeout, whichever comes first, and any executor can
-//! do that.
+//! A whole member as one task, in the style of embassy. The core needs no particular executor: a
+//! member only waits for a datagram or its next timeout, whichever comes first.
 //!
 //! `serve` is the task. With embassy, `Network` is a socket of embassy-net, `Time` is
 //! `embassy_time`, and `serve` is spawned. Here three members run in one program, on a network in
@@ -25,16 +24,15 @@ use static_cell::{ConstStaticCell, StaticCell};
 
 coracle_firmware::reporting!();
 
-/// Whatever carries datagrams.
+/// A transport for datagrams.
 trait Network {
-    /// Waits for a datagram: from whom, and its length. If the future is dropped before it is
-    /// ready, nothing is lost.
+    /// Waits for a datagram, and returns its sender and length. It is safe to cancel.
     async fn receive(&mut self, into: &mut [u8]) -> (NodeId, usize);
     /// Sends a datagram, or loses it.
     async fn send(&mut self, to: NodeId, datagram: &[u8]);
 }
 
-/// Whatever tells the time.
+/// A clock.
 trait Time {
     /// The ticks since the start.
     fn now(&self) -> Ticks;
@@ -42,7 +40,7 @@ trait Time {
     async fn after(&self, ticks: Ticks);
 }
 
-/// A member, for as long as the program runs: it ends only if the node does.
+/// Runs a member. It returns only if the node stops.
 async fn serve(
     node: &mut Member,
     mut network: impl Network,
@@ -77,7 +75,7 @@ async fn serve(
             Either::First((from, length)) => Some((from, length)),
             Either::Second(()) => None,
         };
-        // The time goes first: what has arrived has arrived at the end of it.
+        // Advance the time first, since the datagram arrived at the end of the wait.
         node.tell_time(time.now());
         if let Some((from, length)) = received {
             let [from, ..] = from.0.to_le_bytes();
@@ -151,7 +149,7 @@ fn main() -> ! {
     }
 }
 
-/// A network in memory: what has arrived for each.
+/// An in-memory network, with an inbox for each member.
 struct Air {
     queues: [RefCell<Queue>; MEMBERS],
 }

@@ -1,4 +1,4 @@
-//! A board as small as can be: a serial line that carries datagrams, and a clock.
+//! A minimal board: a serial line that carries datagrams, and a clock.
 
 use cortex_m::peripheral::SYST;
 
@@ -8,7 +8,7 @@ pub type Address = u8;
 /// The first serial port of the LM3S6965. A frame is the address of its sender or receiver, two
 /// bytes of length, and the datagram.
 pub struct Line {
-    /// Only one has the registers.
+    /// Only one instance may own the registers.
     _owned: (),
 }
 
@@ -19,7 +19,7 @@ impl Line {
         Self { _owned: () }
     }
 
-    /// A datagram that has arrived, if it fits: from whom, and its length.
+    /// Receives a datagram if it fits, and returns its sender and length.
     pub fn receive(&mut self, into: &mut [u8]) -> Option<(Address, usize)> {
         if read(FLAGS) & NOTHING_RECEIVED != 0 {
             return None;

@@ -1,7 +1,7 @@
 //! Instructions, as the emulator counts them.
 //!
-//! With `-icount shift=10` every instruction takes 1,024 ns of the machine's time, and the timer of
-//! the core counts that at 12.5 MHz: 12.8 ticks for each, which names the number exactly.
+//! With `-icount shift=10`, each instruction takes 1,024 ns of the machine's time. The core's timer
+//! runs at 12.5 MHz, so an instruction is 12.8 ticks, and the count is exact.
 
 use cortex_m::peripheral::SYST;
 use cortex_m::peripheral::syst::SystClkSource;

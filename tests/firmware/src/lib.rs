@@ -11,15 +11,15 @@ pub use coracle_kit::seeded as random;
 #[doc(hidden)]
 pub use {cortex_m, cortex_m_rt, defmt, defmt_semihosting, semihosting};
 
-/// An image that reports: it logs through the debugger, and there is an end for each kind of
-/// failure. A panic ends the emulator with status 1, a fault with status 2.
+/// An image that logs through the debugger. A panic exits the emulator with status 1, and a fault
+/// with status 2.
 #[macro_export]
 macro_rules! reporting {
     () => {
         use $crate::{defmt, defmt_semihosting as _};
 
-        /// Says where, and not what: formatting would be half of the image, and the host that runs
-        /// the same rule has the message.
+        /// Reports only the location. Formatting would take half of the image, and the same rule
+        /// prints the message on the host.
         #[panic_handler]
         fn panic(info: &core::panic::PanicInfo<'_>) -> ! {
             if let Some(at) = info.location() {

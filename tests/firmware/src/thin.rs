@@ -1,5 +1,5 @@
-//! The thin member, whose price is published: three voters with room for a fourth, a log of 4 KiB,
-//! datagrams of 512 bytes, four sessions.
+//! The thin member, whose cost is published: three voters with room for a fourth, a log of 4 KiB,
+//! datagrams of 512 bytes, and four sessions.
 
 use crate::random::Random;
 use coracle::{
@@ -29,7 +29,7 @@ pub type Member<const MEMBERS: usize = 4, const SESSIONS: usize = 4, const PENDI
 pub type Sealing<const MEMBERS: usize = 4, const CLIENTS: usize = 4> =
     Envelope<Address, MEMBERS, CLIENTS>;
 
-/// The witness that stands beside two of them.
+/// The witness for two such members.
 pub type Third<const MEMBERS: usize = 4> = Witness<Address, Random, Checksum, MEMBERS>;
 
 /// Its component types.
@@ -44,7 +44,7 @@ impl Platform for Thin {
     type Address = Address;
 }
 
-/// A state machine that is nearly none: a sum.
+/// A minimal state machine: a sum.
 pub struct Total(pub u64);
 
 impl StateMachine for Total {
@@ -74,7 +74,7 @@ impl StateMachine for Total {
     }
 }
 
-/// The protocol of a blank member, made where it stays.
+/// Constructs the protocol of a blank member in place.
 #[inline(always)]
 pub fn protocol(
     place: &'static StaticCell<Protocol>,
@@ -86,7 +86,7 @@ pub fn protocol(
         .ok()
 }
 
-/// A blank member, made where it stays.
+/// Constructs a blank member in place.
 #[inline(always)]
 pub fn member(
     place: &'static StaticCell<Member>,
@@ -99,7 +99,7 @@ pub fn member(
     Node::new_in(place.try_uninit()?, setup, Volatile, || Total(0)).ok()
 }
 
-/// A witness that keeps its vote, made where it stays; `record` is what it has stored.
+/// Constructs a durable witness in place, from its stored `record`.
 #[inline(always)]
 pub fn witness(
     place: &'static StaticCell<Third>,
@@ -119,7 +119,7 @@ fn options(id: NodeId) -> Options {
     options
 }
 
-/// Not what a product should have: it must differ from start to start.
+/// Unsuitable for a product, where it must differ between starts.
 fn random(id: NodeId) -> Random {
     Random::new(u64::from(id.0))
 }

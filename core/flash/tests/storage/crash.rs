@@ -1,4 +1,4 @@
-//! The power goes at every write and every erase.
+//! Power loss at every write and every erase.
 
 use coracle_flash::{Flash, FlashError, Ring};
 

@@ -1,4 +1,4 @@
-//! Bits that flip in what is stored.
+//! Bit flips in stored data.
 
 use coracle_flash::{Flash, FlashError, Identity};
 
@@ -9,7 +9,7 @@ type Chip = Nor<1, 4, 256>;
 const PAGE: u32 = 256;
 const PAGES: usize = 32;
 
-/// A chip on which a script has run, and what is on it.
+/// A chip on which a script has run, and its state.
 fn written(seed: u64, count: usize) -> (Chip, State, bool) {
     let chip = Chip::new(PAGES);
     let mut flash = Flash::open(chip.clone(), layout(PAGE), IDENTITY).unwrap();
@@ -46,7 +46,7 @@ fn flip_each((chip, state, _): &(Chip, State, bool)) -> (u64, u64) {
     (refused, harmless)
 }
 
-/// But for the last one: that record may never have been finished.
+/// Except for the last record, which may never have been finished.
 #[test]
 fn a_mark_that_reads_as_blank_hides_nothing_behind_it() {
     let (chip, state, _) = written(1, 13);
@@ -83,8 +83,8 @@ fn no_bit_of_a_log_with_a_snapshot_flips_unnoticed() {
     assert!(refused > 4000 && harmless > 30_000, "{refused} {harmless}");
 }
 
-/// With ECC: a word that has gone bad fails to read. It is refused only where it holds what counts:
-/// where a flipped bit would be refused, too.
+/// With ECC, a bad word fails to read. The flash is refused only where a flipped bit would be
+/// refused too.
 #[test]
 fn no_word_fails_to_read_unnoticed() {
     let (mut refused, mut harmless) = (0, 0);
@@ -117,7 +117,7 @@ fn no_word_fails_to_read_unnoticed() {
     assert!(refused > 300 && harmless > 2000, "{refused} {harmless}");
 }
 
-/// A driver that fails for a while is not taken for flash that was never used.
+/// A temporary driver failure is not mistaken for unused flash.
 #[test]
 fn flash_of_which_nothing_can_be_read_is_refused() {
     let (chip, state, _) = written(4, 60);
@@ -129,7 +129,7 @@ fn flash_of_which_nothing_can_be_read_is_refused() {
     assert_eq!(State::of(&mut Flash::open(chip, layout(PAGE), IDENTITY).unwrap()), state);
 }
 
-/// When the power goes just before a log is left, both are whole for a while.
+/// After a power loss just before a log is retired, both logs are intact for a while.
 #[test]
 fn a_log_that_was_left_is_not_taken_for_the_one_that_is_damaged() {
     let (mut kills, mut refused) = (0, 0);

@@ -13,7 +13,7 @@ fn a_part_that_erases_to_zeros_is_refused_at_the_first_start() {
     let refused = Err(FlashError::NotErased(256 + 4096));
     let new = Nor::<1, 4, 256>::erasing_to_zero(PAGES);
     assert_eq!(Flash::open(new, layout(PAGE), IDENTITY).map(|_| ()), refused);
-    // Something has left ones everywhere, so that only an erase shows it.
+    // Earlier contents read as all ones, so only an erase reveals them.
     let used = Nor::<1, 4, 256>::erasing_to_zero(PAGES);
     used.overwrite(&[0xff; 256 * PAGES]);
     let mut flash = Flash::open(used, layout(PAGE), IDENTITY).unwrap();

@@ -1,7 +1,7 @@
-//! Flash that earlier commits have written, as it is found on a device whose firmware is updated.
+//! Flash written by earlier commits, as a firmware update would find it.
 //!
-//! The files begin with a chip's first byte; it has words of 4 bytes and pages of 256. Commit 98aa206 has run
-//! the steps there that `script` gives for seed 4, and cc47270 has written records.
+//! The files start at a chip's first byte, with words of 4 bytes and pages of 256. Commit 98aa206
+//! ran the steps of `script` for seed 4, and cc47270 wrote the records.
 
 use coracle_flash::{Flash, LastRecord};
 
@@ -43,8 +43,8 @@ fn a_log_with_a_snapshot_of_98aa206_opens() {
     open(include_bytes!("../images/98aa206-snapshot.bin"), &[after(60)]);
 }
 
-/// The power went while a log was replaced: before the mark of the new one could be read, and before
-/// the old one was void.
+/// The power failed while a log was replaced: before the new one's mark was readable, and before
+/// the old one was invalidated.
 #[test]
 fn logs_of_98aa206_that_were_being_replaced_open() {
     let before = after(60);
@@ -58,7 +58,7 @@ fn logs_of_98aa206_that_were_being_replaced_open() {
 #[test]
 fn the_last_record_of_cc47270_is_found() {
     let eight = include_bytes!("../images/cc47270-records.bin");
-    // The power went before the page of record 6 was void.
+    // The power failed before the page of record 6 was invalidated.
     let seven = include_bytes!("../images/cc47270-two-whole-pages.bin");
     for (image, last) in [(&eight[..], 8), (&seven[..], 7)] {
         let chip = Nor::<1, 4, 256>::new(image.len() / 256);

@@ -1,4 +1,4 @@
-//! A lone node that keeps itself in flash, life after life.
+//! A single node that stores its state in flash, across restarts.
 
 use coracle::{
     Array, BadSnapshot, Checksum, Event, Full, Node, NodeError, Options, Platform, ProposeError,
@@ -16,7 +16,7 @@ pub const PAGES: usize = 16;
 pub const LAYOUT: Layout =
     Layout { offset: 1024, log_bytes: 4096, snapshot_bytes: 1024, memory_bytes: 2048 };
 
-/// One command, of many bytes, so that the log has to be dropped several times.
+/// A long command, so that the log is compacted several times.
 pub const ADDEND: u64 = 1 << 60;
 const COMMANDS: u64 = 300;
 const LIVES: u64 = 4;
@@ -126,12 +126,12 @@ fn a_node_goes_on_in_each_life_with_all_that_it_has_committed() {
         lead(&mut node).unwrap();
         assert_eq!(node.machine().0, life * COMMANDS);
         count_to(&mut node, (life + 1) * COMMANDS).unwrap();
-        // It ends without a word, as if the power had gone between two writes.
+        // It stops abruptly, as if the power had failed between two writes.
     }
     assert_eq!(snapshots, LIVES - 1, "the log is far shorter than all commands together");
 }
 
-/// With ECC, at each write and each erase of a whole life, from blank flash on.
+/// With ECC, at each write and each erase of a whole run that starts from blank flash.
 #[test]
 fn a_node_starts_again_wherever_the_power_goes_in_its_life() {
     let chip = Chip::with_ecc(PAGES);
@@ -141,7 +141,7 @@ fn a_node_starts_again_wherever_the_power_goes_in_its_life() {
     while node.machine().0 < COMMANDS {
         let told = node.machine().0;
         let member = node.raft().member();
-        // Before it leads it takes none, and while the log is full.
+        // It refuses commands until it leads, and while the log is full.
         let _proposed = node.propose(&ADDEND);
         turn(&mut node).unwrap();
         for cut in chip.take_cuts() {
@@ -180,7 +180,7 @@ fn a_node_loses_no_command_whenever_the_power_goes() {
         let ended: Result<(), Failure> = run();
         assert_eq!(ended, Err(NodeError::Storage(FlashError::Driver(Fault::Dead))));
         chip.restore_power();
-        // Recovery loses its power now and then, too.
+        // The power sometimes fails during recovery too.
         if chance.next_u64().is_multiple_of(2) {
             chip.die_at(chip.steps() + chance.next_u64() % 8, chance.next_u64());
             let _recovered = Flash::open(chip.clone(), LAYOUT, IDENTITY).is_ok();

@@ -1,4 +1,4 @@
-//! The last of a series of short records, through every loss of power and with every flipped bit.
+//! The last of a series of short records survives every power loss and every flipped bit.
 
 use coracle::{ClusterId, NodeId};
 use coracle_flash::{Flash, FlashError, Identity, LastRecord, LayoutError};
@@ -7,7 +7,7 @@ use embedded_storage::nor_flash::NorFlash;
 use crate::nor::{Fault, Nor};
 use crate::script::{IDENTITY, State, act, layout, script};
 
-/// As long as a witness's.
+/// The length of a witness's record.
 pub type Record = [u8; 56];
 type Chip = Nor<1, 4, 256>;
 type Store<const READ: usize, const WORD: usize, const PAGE: usize> =
@@ -16,7 +16,7 @@ type Store<const READ: usize, const WORD: usize, const PAGE: usize> =
 /// The number of outcomes tried for a power loss at one step.
 const PATTERNS: u64 = 4;
 
-/// Another one for each number, with zeros and ones in it.
+/// A different record for each number, with both zeros and ones.
 pub fn record(number: u8) -> Record {
     let mut record = [0; 56];
     record[..8].fill(number);
@@ -24,7 +24,7 @@ pub fn record(number: u8) -> Record {
     record
 }
 
-/// The flash behind its first page, up to the end of `pages` more.
+/// The `pages` pages after the first.
 fn range<const PAGE: usize>(pages: usize) -> std::ops::Range<u32> {
     let page = u32::try_from(PAGE).unwrap();
     page..page * (u32::try_from(pages).unwrap() + 1)
@@ -110,8 +110,9 @@ fn written(count: u8, pages: usize) -> Chip {
     chip.copy()
 }
 
-/// Every bit of the flash is flipped or its word fails to read, after each of the first records, and also where the
-/// power went while a page was begun. Refused is what hits the record, its sum, or the head of its page.
+/// Flips each bit, or makes its word unreadable, after each of the first records and after a power
+/// loss while a page was opened. Only damage to the record, its checksum or its page's header is
+/// refused.
 #[test]
 fn a_damaged_record_is_refused_and_never_replaced_by_an_older_one() {
     let damage = |chip: &Chip, pages: usize, last: Record| {
@@ -164,7 +165,7 @@ fn a_record_whose_mark_was_being_written_is_written_anew() {
     store.write(&record(1)).unwrap();
     chip.watch(100);
     store.write(&record(2)).unwrap();
-    // The second place in the second page of two.
+    // The second slot in the second of two pages.
     let mark = 256 * 2 + 40 + 64;
     let mut found = [0, 0];
     for cut in chip.take_cuts() {
@@ -307,7 +308,7 @@ fn wear<const WORD: usize, const PAGE: usize>(a_page_holds: usize) {
     assert_eq!(chip.erases(), [0, 11, 10, 10, 10], "words of {WORD} bytes");
 }
 
-/// docs/embed/boards.md counts on these figures.
+/// docs/embed/boards.md relies on these figures.
 #[test]
 fn pages_wear_alike() {
     wear::<1, 4096>(63);

@@ -1,4 +1,4 @@
-//! A node is started from its flash in one call.
+//! Starting a node from its flash in one call.
 
 use std::mem::MaybeUninit;
 
@@ -80,7 +80,7 @@ fn a_snapshot_of_another_state_machine_is_refused_with_its_address() {
     assert_eq!(node.machine().0, 300);
 }
 
-/// A layout that tells of less would let the log's flash run full.
+/// A layout that understates this would let the log's flash fill up.
 #[test]
 fn the_log_must_have_room_for_the_memory_of_the_node() {
     let small = Layout { log_bytes: 2048, memory_bytes: 100, ..LAYOUT };

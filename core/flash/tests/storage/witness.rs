@@ -117,7 +117,7 @@ fn a_witness_writes_only_while_it_is_needed_and_goes_on_after_each_restart() {
         assert_eq!((witness.seen(), witness.member()), (before, member));
     }
 
-    // The server that lacks all of that gets no vote, and the other one leads on when it is back.
+    // The server that lacks those entries gets no vote, and the other leads again when it returns.
     world.isolate(Some(leader));
     world.beats(200);
     let other = world.servers.node(1 - leader).raft();
@@ -127,7 +127,7 @@ fn a_witness_writes_only_while_it_is_needed_and_goes_on_after_each_restart() {
     assert!(world.commits());
 }
 
-/// docs/embed/boards.md counts on these figures.
+/// docs/embed/boards.md relies on these figures.
 #[test]
 fn a_witness_writes_two_records_for_an_election_and_one_for_each_command_without_a_server() {
     let mut world = World::new(&Chip::new(4));

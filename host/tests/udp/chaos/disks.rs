@@ -1,4 +1,4 @@
-//! Directories of nodes, on file systems that can be full where that is allowed.
+//! The nodes' directories, on file systems that can fill up if mounting is permitted.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -7,7 +7,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-/// A directory for each node. They go with their guard.
+/// A directory for each node, removed on drop.
 pub struct Disks {
     paths: Vec<PathBuf>,
     /// Whether each is a small file system of its own.
@@ -35,7 +35,7 @@ impl Disks {
         &self.paths[place]
     }
 
-    /// Takes all room that is left.
+    /// Fills the remaining space.
     pub fn fill(&self, place: usize) {
         let mut filler = File::create(self.paths[place].join(FILLER)).unwrap();
         while filler.write_all(&[1; 4096]).is_ok() {}

@@ -1,4 +1,4 @@
-//! Members that come, go, and come back without their data: one change after the other.
+//! Members that join, leave, and return without their data, one change at a time.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ pub struct Members {
     pub all: BTreeSet<usize>,
     /// The change in progress.
     pub change: Option<(Change, usize)>,
-    /// The latest version of the configuration that was seen before: an answer may be old.
+    /// The latest configuration version seen so far, since an answer may be stale.
     version: u64,
     /// A command that runs.
     asking: Option<Process>,
@@ -34,14 +34,14 @@ impl Members {
         Self { all: NODES.into(), change: None, version: 0, asking: None }
     }
 
-    /// Begins a change, if there is none under way: this one, unless there are too few members or too many.
+    /// Starts this change, unless another is in progress or there are too few or too many members.
     pub fn begin(&mut self, change: Change, drawn: usize, cluster: &mut Relayed, disks: &Disks) {
         let change = match change {
             Change::Remove if self.all.len() <= LEAST => Change::Add,
             Change::Add if self.all.len() >= MOST => Change::Remove,
             change => change,
         };
-        // Nodes are started for the first time in their order.
+        // Nodes have their first starts in order.
         let count = cluster.addresses.len().min(cluster.nodes.processes().count() + 1);
         let is_wanted = |place: &usize| self.all.contains(place) != (change == Change::Add);
         let places: Vec<usize> = (0..count).filter(is_wanted).collect();

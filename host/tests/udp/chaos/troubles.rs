@@ -52,7 +52,7 @@ const KINDS: [&str; 9] = [
     "disks that kept a node from accepting commands",
 ];
 const FILLED: usize = 4;
-/// A full disk is of no consequence at first: a node has taken the room that it needs next.
+/// A full disk has no effect at first, because a node preallocates space.
 const NOTICED: usize = 8;
 
 impl Troubles {
@@ -61,8 +61,8 @@ impl Troubles {
         Self { cluster, disks, members, seed, round: 0, all, counts }
     }
 
-    /// The next round. Each draws from a seed of its own, so that none depends on what came of those before.
-    /// Whether all troubles have ended: then the cluster must get on.
+    /// Runs the next round. Each has its own seed, so it is independent of earlier results. Returns
+    /// whether all faults have ended, in which case the cluster must make progress.
     pub fn go_on(&mut self) -> bool {
         self.round += 1;
         let mut random = ChaCha8Rng::seed_from_u64(self.seed << 32 | self.round);
@@ -95,13 +95,13 @@ impl Troubles {
         is_calm
     }
 
-    /// Whether each kind has happened that can happen here.
+    /// Whether every kind of fault that is possible here has occurred.
     pub fn have_all_happened(&self) -> bool {
         let is_expected = |kind: usize| kind != NOTICED && (kind != FILLED || self.disks.are_small);
         (0..).zip(self.counts).all(|(kind, count)| count > 0 || !is_expected(kind))
     }
 
-    /// Ends all troubles, and waits for the members.
+    /// Ends all faults, and waits for the members.
     pub fn end(&mut self) {
         let over = self.take(|_| true);
         over.into_iter().for_each(|trouble| self.undo(trouble));
@@ -123,13 +123,13 @@ impl Troubles {
         self.all.extract_if(.., |it| is_over(it)).map(|(trouble, _)| trouble).collect()
     }
 
-    /// Begins what was drawn, if it can befall a member now.
+    /// Starts the drawn fault, if it can affect a member now.
     fn begin(&mut self, kind: u32, one: usize, other: usize, until: u64) {
         let members = self.members();
         let (one, other) = (members[one % members.len()], members[other % members.len()]);
         let is_free = !self.all.iter().any(|(trouble, _)| trouble.process() == Some(one))
             && self.cluster.nodes[one].is_running();
-        // It takes some time to be felt. With two of them there would be no majority all that time.
+        // It takes a while to have an effect. Two at once would leave no majority for that long.
         let is_full = self.all.iter().any(|(trouble, _)| matches!(trouble, Trouble::Full(_)));
         // A node that cannot even create its directory exits with an error, as it should.
         let log = self.cluster.nodes[one].errors();
@@ -244,7 +244,7 @@ impl Troubles {
 }
 
 impl Trouble {
-    /// Whose process it has befallen.
+    /// The node whose process it affects.
     const fn process(self) -> Option<usize> {
         match self {
             Self::Paused(node) | Self::Killed(node) => Some(node),

@@ -55,7 +55,7 @@ impl Work {
         self.history.lock().unwrap().answered()
     }
 
-    /// Reads everything once more, of each node.
+    /// Reads everything once more, from each node.
     pub fn read_all(&self, nodes: impl Iterator<Item = Client>, patience: Duration) {
         for mut node in nodes {
             for key in 0..KEYS {
@@ -68,7 +68,7 @@ impl Work {
         }
     }
 
-    /// Whether there is an order that explains all answers.
+    /// Whether the history is linearizable.
     pub fn check(&self) -> Result<(), String> {
         self.history.lock().unwrap().check()
     }

@@ -1,4 +1,4 @@
-//! Steady work of all kinds, on a store that stays as large as it is.
+//! A steady mixed workload on a store of constant size.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -21,7 +21,7 @@ impl Load {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Works until it is over, with a new session every minute or so.
+    /// Works until the test ends, with a new session about once a minute.
     pub fn work(&self, place: usize, mut clients: impl FnMut() -> Client, is_over: &AtomicBool) {
         let mut worker = Worker {
             place,
@@ -101,7 +101,7 @@ impl Worker {
     }
 }
 
-/// A hundred operations a second, of each client.
+/// A hundred operations per second for each client.
 const PAUSE: Duration = Duration::from_millis(10);
 /// The number of operations per session.
 const SESSION: usize = 5000;

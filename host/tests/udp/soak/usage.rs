@@ -6,7 +6,7 @@ use std::path::Path;
 
 use coracle_udp::Growth;
 
-/// Everything that was measured of one node.
+/// All samples of one node.
 #[derive(Default)]
 pub struct Used([Growth; KINDS.len()]);
 
@@ -28,7 +28,7 @@ impl Used {
             line.split_whitespace().nth(1).unwrap().parse().unwrap()
         };
         let descriptors = fs::read_dir(format!("/proc/{process}/fd")).unwrap().count() as u64;
-        // One that has gone since the directory was read counts for nothing.
+        // A file that was deleted since the directory was read counts as empty.
         let files =
             fs::read_dir(directory).unwrap().filter_map(|entry| entry.ok()?.metadata().ok());
         let lengths: Vec<u64> = files.map(|file| file.len()).collect();

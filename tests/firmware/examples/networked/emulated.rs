@@ -23,7 +23,7 @@ pub struct Settings {
     pub id: NodeId,
     /// The address at which the others reach it.
     pub address: SocketAddrV4,
-    /// The other members, and where it reaches them.
+    /// The other members, and their addresses.
     pub peers: Vec<(NodeId, SocketAddrV4), 4>,
     /// Its flash.
     pub flash: Chip,
@@ -32,7 +32,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Reads them; `None` if they make no sense.
+    /// Reads the settings; `None` if they are invalid.
     pub fn read() -> Option<Self> {
         let words = env::args::<512>().ok()?;
         let mut words = (&words).map_while(Result::ok);
@@ -75,7 +75,7 @@ pub fn random<const BYTES: usize>() -> [u8; BYTES] {
     bytes
 }
 
-/// Ends the emulator, which says why. On a board a watchdog would start it again.
+/// Prints the reason and exits the emulator. On a board, a watchdog would restart it.
 pub fn end(why: impl Debug) -> ! {
     eprintln!("the board has stopped: {why:?}");
     exit(1)
@@ -86,7 +86,7 @@ fn panic(info: &core::panic::PanicInfo<'_>) -> ! {
     end(info.location())
 }
 
-/// Such as a stack that has grown too long.
+/// For example, a stack overflow.
 #[cortex_m_rt::exception]
 unsafe fn HardFault(frame: &cortex_m_rt::ExceptionFrame) -> ! {
     end(frame.pc())

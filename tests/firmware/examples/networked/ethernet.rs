@@ -20,13 +20,13 @@ pub struct Ethernet {
 type Frame = [u8; COUNT_BYTES + FRAME_BYTES + CHECKSUM_BYTES];
 
 impl Ethernet {
-    /// No card yet: [`start`](Self::start) switches it on.
+    /// An inactive card: [`start`](Self::start) switches it on.
     pub const fn new() -> Self {
         let empty = [0; COUNT_BYTES + FRAME_BYTES + CHECKSUM_BYTES];
         Self { received: empty, sent: empty }
     }
 
-    /// Switches the card on, and gives the address that it was made with.
+    /// Switches the card on, and returns its hardware address.
     pub fn start(&mut self) -> [u8; 6] {
         write(RECEIVE_CONTROL, RESET_QUEUE);
         write(RECEIVE_CONTROL, RECEIVE);
@@ -39,7 +39,7 @@ impl Ethernet {
 
     /// Waits for a frame, or for another interrupt, such as that of the clock.
     pub fn sleep() {
-        // An interrupt that comes before the wait, while none is handled, ends it at once.
+        // An interrupt that is already pending ends the wait immediately.
         cortex_m::interrupt::free(|_| {
             write(EVENTS, FRAME_HAS_ARRIVED);
             // SAFETY: the handler of this interrupt only switches it off again.
@@ -50,7 +50,7 @@ impl Ethernet {
         });
     }
 
-    /// Takes a frame out of the queue, and says where its bytes end. One that is too long is lost.
+    /// Dequeues a frame, and returns the end of its bytes. A frame that is too long is dropped.
     fn take(&mut self) -> Option<usize> {
         if !has_arrived() {
             return None;
@@ -120,7 +120,7 @@ impl RxToken for Received<'_> {
     }
 }
 
-/// Room for a frame that is to leave.
+/// A buffer for an outgoing frame.
 pub struct Sent<'a>(&'a mut Frame);
 
 impl TxToken for Sent<'_> {

@@ -33,10 +33,10 @@ use network::{Clock, Network};
 use peers::Peers;
 use sealed::{Buffer, DATAGRAM, Sealed};
 
-/// The cluster of all programs `coracle`: the ids of its members tell one from another.
+/// The cluster id of the `coracle` program, whose clusters differ by their members' ids.
 const CLUSTER: ClusterId = ClusterId(u64::from_le_bytes(*b"coracle\0"));
 
-/// It counts microseconds as servers do, so that `coracle status` shows the right spans.
+/// It counts microseconds as servers do, so that `coracle status` shows the right durations.
 const MILLISECOND: Ticks = Ticks(1000);
 
 /// The initial state of all members. The servers have room for it, and this board for the limits
@@ -49,7 +49,7 @@ type Store = SmallStore<2048, 32, Vec<u8, 160>>;
 type Log = Buffers<[u8; LOG_BYTES as usize], [Slot; 128]>;
 const LOG_BYTES: u32 = 6144;
 
-/// Three members, and one that takes the place of another; 32 sessions, and 8 requests that wait.
+/// Capacity for three members plus a replacement, 32 sessions, and 8 pending requests.
 type Member = Node<Board, 4, 32, 8>;
 
 struct Board;
@@ -119,7 +119,7 @@ fn serve(
         let now = clock.now();
         network.tell_time(now);
         member.tell_time(MILLISECOND.times(now));
-        // With more at once, the answers to the first ones would be late.
+        // A larger batch would delay the answers to its first datagrams.
         for _datagram in 0..8 {
             let Some((from, text)) = network.receive(buffer) else { break };
             let datagram = &buffer[text];

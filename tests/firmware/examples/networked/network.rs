@@ -1,4 +1,4 @@
-//! Datagrams over IPv4, and the time that the network needs to know.
+//! Datagrams over IPv4, and the network's clock.
 
 use core::{
     net::SocketAddrV4,
@@ -45,7 +45,7 @@ type Bytes = [[u8; BYTES]; 1 + RECEIVERS];
 type Places = [[PacketMetadata; DATAGRAMS]; 1 + RECEIVERS];
 
 impl Network {
-    /// The network, in which this board has this address, and a socket at this port.
+    /// Creates the network with this address, and a socket on this port.
     pub fn start(own: IpCidr, port: u16) -> Option<Self> {
         static CARD: ConstStaticCell<Ethernet> = ConstStaticCell::new(Ethernet::new());
         static BUFFERS: ConstStaticCell<Bytes> = ConstStaticCell::new([[0; _]; _]);
@@ -62,7 +62,7 @@ impl Network {
         let ([received, sent @ ..], [arrived, waiting @ ..]) =
             (BUFFERS.try_take()?, PLACES.try_take()?);
         let mut sockets = SocketSet::new(&mut SOCKETS.try_init([SocketStorage::EMPTY; _])?[..]);
-        // Of all sockets at one port, the first one gets what arrives there.
+        // If sockets share a port, the first one receives the datagrams.
         let room = PacketBuffer::new(&mut arrived[..], &mut received[..]);
         let arrivals = add(&mut sockets, port, (room, none()))?;
         let mut rooms = waiting.iter_mut().zip(sent);
@@ -77,17 +77,17 @@ impl Network {
         Some(Self { card, interface, sockets, arrivals, departures, port, now: Instant::ZERO })
     }
 
-    /// Tells how many milliseconds have passed since the start.
+    /// Sets the milliseconds since the start.
     pub fn tell_time(&mut self, milliseconds: u64) {
         self.now = Instant::from_millis(i64::try_from(milliseconds).unwrap_or(i64::MAX));
         self.interface.poll_maintenance(self.now);
         self.interface.poll_egress(self.now, self.card, &mut self.sockets);
     }
 
-    /// A datagram that has arrived, if it fits: from where, and its length.
+    /// Receives a datagram if it fits, and returns its source and length.
     ///
-    /// Frames are taken one by one. Under a flood they wait in the card then, and not in a socket that
-    /// overflows.
+    /// Frames are read one at a time, so that a flood waits in the card instead of overflowing a
+    /// socket.
     pub fn receive(&mut self, into: &mut [u8]) -> Option<(SocketAddrV4, usize)> {
         loop {
             let arrived =
@@ -123,7 +123,7 @@ impl Network {
     }
 }
 
-/// Adds a socket at this port, with room for what arrives and for what is sent.
+/// Adds a socket on this port, with receive and send buffers.
 fn add(
     sockets: &mut SocketSet<'static>,
     port: u16,

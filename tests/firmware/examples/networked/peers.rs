@@ -15,19 +15,19 @@ impl Peers {
         known.map(|(_, address)| *address).or_else(|| read(stated))
     }
 
-    /// A sound datagram of this member has come from there.
+    /// Records the source of a valid datagram from this member.
     pub fn hear(&mut self, id: NodeId, from: SocketAddrV4) {
         match self.0.iter_mut().find(|(known, _)| *known == id) {
             Some((_, address)) => *address = from,
             None => {
-                // Without room it is reached where the log states it.
+                // If the table is full, the log's address is used.
                 let _room = self.0.push((id, from));
             }
         }
     }
 }
 
-/// An address as the log states it: that of IPv4, and the port.
+/// An address as the log stores it: an IPv4 address and a port.
 pub fn write(address: SocketAddrV4) -> Address {
     let ([a, b, c, d], [high, low]) = (address.ip().octets(), address.port().to_be_bytes());
     Address::new(&[a, b, c, d, high, low]).unwrap_or(Address::EMPTY)

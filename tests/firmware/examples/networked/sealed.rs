@@ -18,7 +18,7 @@ pub type Buffer = [u8; DATAGRAM as usize + ENVELOPE_BYTES];
 /// With nothing in it.
 pub const EMPTY: Buffer = [0; DATAGRAM as usize + ENVELOPE_BYTES];
 
-/// The network, and what seals all that passes. With [`Key::Plain`] nothing is sealed.
+/// The network and its envelope. With [`Key::Plain`], nothing is sealed.
 pub struct Sealed {
     network: Network,
     peers: Peers,
@@ -36,7 +36,7 @@ impl Sealed {
         Self { network, peers, envelope, outgoing: EMPTY }
     }
 
-    /// Tells how many milliseconds have passed since the start.
+    /// Sets the milliseconds since the start.
     pub fn tell_time(&mut self, milliseconds: u64) {
         self.network.tell_time(milliseconds);
         self.envelope.tell_time(Ticks(milliseconds));
@@ -57,12 +57,12 @@ impl Sealed {
         Some((from, text))
     }
 
-    /// A sound datagram of this member has come from there.
+    /// Records the source of a valid datagram from this member.
     pub fn hear(&mut self, id: NodeId, from: SocketAddrV4) {
         self.peers.hear(id, from);
     }
 
-    /// Sends a datagram. One to a process that was not met yet is lost; the protocol sends it again.
+    /// Sends a datagram. Before the handshake it is dropped, and the protocol retransmits it.
     pub fn send(&mut self, to: Destination<SocketAddrV4>, datagram: &[u8]) {
         let (to, at) = match to {
             Destination::Peer(id, stated) => {

@@ -26,10 +26,10 @@ use network::{Clock, Network};
 use peers::Peers;
 use sealed::{Buffer, DATAGRAM, Sealed};
 
-/// The cluster of all programs `coracle`: the ids of its members tell one from another.
+/// The cluster id of the `coracle` program, whose clusters differ by their members' ids.
 const CLUSTER: ClusterId = ClusterId(u64::from_le_bytes(*b"coracle\0"));
 
-/// Room for three members, and one that takes the place of another.
+/// Capacity for three members plus a replacement.
 type Voter = Witness<SocketAddrV4, Random, Checksum, 4>;
 
 /// The vote's storage: four pages of flash, which wear evenly.
@@ -82,7 +82,7 @@ fn serve(voter: &mut Voter, mut ballot: Ballot, mut network: Sealed, mut clock: 
         let now = clock.now();
         network.tell_time(now);
         voter.tell_time(Ticks(now));
-        // With more at once, the answers to the first ones would be late.
+        // A larger batch would delay the answers to its first datagrams.
         for _datagram in 0..8 {
             let Some((from, text)) = network.receive(buffer) else { break };
             if let Ok(Some(id)) = voter.step(from, &buffer[text]) {

@@ -1,4 +1,4 @@
-//! The board without the core, which echoes: what is not the core's in the other images.
+//! The board without the core, echoing datagrams: the baseline for the other images.
 #![no_std]
 #![no_main]
 

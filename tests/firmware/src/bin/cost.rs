@@ -121,7 +121,7 @@ impl Bench {
         defmt::println!("tick.follower {=u32}", follower);
     }
 
-    /// From a heartbeat's becoming due to its last answer, on all three.
+    /// From a due heartbeat to its last reply, on all three members.
     fn heartbeats(&mut self, rounds: u32) {
         self.settle();
         for _round in 0..rounds {
@@ -171,7 +171,7 @@ impl Bench {
         }
     }
 
-    /// Makes all equal, and the counts zero.
+    /// Lets all members catch up, and resets the counts.
     fn settle(&mut self) {
         for _beat in 0..4 {
             self.pass(Ticks(50));
@@ -186,7 +186,7 @@ impl Bench {
         self.drive();
     }
 
-    /// Delivers and polls until nothing is to do.
+    /// Delivers and polls until the members are idle.
     fn drive(&mut self) {
         (0..MEMBERS).for_each(|place| self.poll(place));
         while let Some(Packet { from, to, bytes }) = self.queue.pop_front() {
@@ -215,7 +215,7 @@ impl Bench {
         }
     }
 
-    /// Does something with a member, and counts what it takes.
+    /// Runs an operation on a member, and measures its cost.
     fn call<T>(&mut self, call: Call, place: usize, act: impl FnOnce(&mut Member) -> T) -> T {
         let member = &mut *self.members[place];
         if self.is_painting {
@@ -307,7 +307,7 @@ fn envelope(counter: &Counter) {
     defmt::println!("envelope.refuse {=u32}", counter.since(start));
 }
 
-/// About what an append with one command has.
+/// About the size of an append with one command.
 const SEALED: usize = 64;
 
 /// The thin member's RAM, and the cost of raising each capacity.

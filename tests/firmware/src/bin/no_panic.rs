@@ -34,7 +34,7 @@ impl Platform for Board {
     type Address = [u8; 6];
 }
 
-/// A medium that takes its time.
+/// A medium that completes writes later.
 struct Medium {
     receipt: Option<Receipt>,
     outcome: Option<SaveOutcome>,
@@ -179,7 +179,7 @@ fn beside(node: &mut Member) {
     }
 }
 
-/// The protocol alone, from what a medium has kept.
+/// The protocol alone, recovered from a medium.
 fn restart(options: &Options) {
     let others = black_box([NodeId(2), NodeId(3)]);
     let saved = Saved {

@@ -33,7 +33,7 @@ fn serve(raft: &mut Protocol, clock: &mut Clock) -> ! {
         raft.tell_time(Ticks(clock.now()));
         while let Some((from, length)) = line.receive(buffer) {
             let datagram = buffer.get(..length).unwrap_or(&[]);
-            // A client's request is a command here; what is dropped is counted.
+            // Here a client's request is a command. Dropped datagrams are counted.
             let _taken = match from {
                 0 => raft.propose(datagram).is_ok(),
                 _ => raft.step(datagram).is_ok(),

@@ -1,4 +1,4 @@
-//! The board with an envelope for what it echoes: what sealed datagrams add to a program.
+//! The echoing board with an envelope, to measure what sealing adds to a program.
 #![no_std]
 #![no_main]
 
@@ -14,7 +14,7 @@ use coracle_firmware::thin::{DATAGRAM, Sealing};
 use cortex_m::Peripherals;
 use static_cell::ConstStaticCell;
 
-/// The ciphers' libraries check what always holds, and the linker cannot know that.
+/// The cipher libraries assert conditions that always hold, but the linker cannot prove that.
 #[panic_handler]
 fn panic(_: &PanicInfo<'_>) -> ! {
     stop()
@@ -31,7 +31,7 @@ fn main() -> ! {
     let mut clock = Clock::new(peripherals.SYST);
     let mut random = Random::new(7);
     let mut line = Line::new();
-    // A program for use takes both from a source of true random numbers.
+    // A real program takes both from a true random number generator.
     let (mut secret, mut salt) = ([0; 32], [0; 16]);
     secret.iter_mut().chain(&mut salt).for_each(|byte| *byte = random.next().to_le_bytes()[0]);
     let key = [Key::Member(secret)];
@@ -43,7 +43,8 @@ fn main() -> ! {
             let datagram = buffer.get_mut(..length).unwrap_or_default();
             match envelope.open(from, datagram) {
                 Ok(Opened::Datagram(text)) => {
-                    // Envelopes stand at the beginning, so the text is where the next one needs it.
+                    // Envelopes start at the front, so the text is already where the next one needs
+                    // it.
                     let length = text.len();
                     let to = Destination::Client(from);
                     let mut greeting = [0; MEETING_BYTES];

@@ -147,7 +147,7 @@ impl Bench {
         self.drive();
     }
 
-    /// Delivers and polls until nothing is to do.
+    /// Delivers and polls until the members are idle.
     fn drive(&mut self) {
         (0..3).for_each(|place| self.poll(place));
         while let Some(Packet { to, bytes }) = self.queue.pop_front() {
@@ -208,7 +208,7 @@ impl Bench {
         }
     }
 
-    /// Does something with the witness, and counts what it takes.
+    /// Runs an operation on the witness, and measures its cost.
     fn call<T>(&mut self, act: impl FnOnce(&mut Third) -> T) -> T {
         let painted = Painted::new();
         let start = self.counter.start();

@@ -17,7 +17,7 @@ pub const MEMBERS: usize = 3;
 
 const USERS: usize = 2;
 
-/// Logs so short that they go round many times.
+/// Logs short enough to wrap many times.
 type Log = Array<2048, 64>;
 
 type Member = Node<Board, MEMBERS, 4, 2>;
@@ -74,7 +74,7 @@ impl Cluster {
         }
     }
 
-    /// Goes on to the next point of time at which something happens, and lets it happen.
+    /// Advances to the next event, and handles it.
     pub fn advance(&mut self) {
         let timeouts = self.members.iter().filter_map(Node::next_timeout);
         let timeouts = timeouts.chain(self.users.iter().filter_map(User::next_timeout));
@@ -188,7 +188,7 @@ impl Cluster {
     }
 }
 
-/// Sends a datagram, of which every byte counts.
+/// Sends a datagram, and hashes all of its bytes.
 fn post(
     network: &mut Network,
     hash: &mut Hash,

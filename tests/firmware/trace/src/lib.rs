@@ -1,9 +1,9 @@
-//! A whole cluster in one process: three members and two clients on a network that loses, doubles
-//! and delays datagrams as a seed says. Everything that happens goes into a hash.
+//! A whole cluster in one process: three members and two clients on a seeded network that drops,
+//! duplicates and delays datagrams. Every event is hashed.
 //!
-//! The same seed must give the same hash on a host, on a microcontroller, and on a machine that
-//! stores numbers the other way round: then nothing in core or in the state machines hangs on a
-//! pointer's width, on alignment or on the order of bytes.
+//! The same seed must give the same hash on a host, a microcontroller and a big-endian machine.
+//! That shows that core and the state machines do not depend on pointer width, alignment or byte
+//! order.
 #![no_std]
 #![forbid(unsafe_code)]
 

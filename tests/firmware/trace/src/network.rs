@@ -8,21 +8,21 @@ pub const DATAGRAM: usize = 512;
 /// [`DATAGRAM`] in the type of the option.
 pub const DATAGRAM_BYTES: u16 = 512;
 
-/// The datagrams under way at most; what comes on top is lost, as in a full receive buffer.
+/// The capacity for datagrams in flight. Further ones are dropped, as by a full receive buffer.
 const QUEUE: usize = 16;
 
 const LOST_PERCENT: u64 = 10;
 const DOUBLED_PERCENT: u64 = 5;
 
-/// The longest way, in ticks: datagrams overtake one another.
+/// The maximum delay in ticks, which lets datagrams overtake each other.
 const LONGEST: u64 = 9;
 
-/// A datagram under way, between places: first the members, then the clients.
+/// A datagram in flight. Endpoints are numbered with the members first, and then the clients.
 #[derive(Clone)]
 pub struct Packet {
     /// When it arrives.
     due: u64,
-    /// Of those that arrive together the first one sent goes first.
+    /// Datagrams that arrive together are delivered in the order of sending.
     order: u64,
     /// The sender.
     pub from: usize,

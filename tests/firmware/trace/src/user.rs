@@ -1,4 +1,4 @@
-//! A client and what it wants.
+//! A client and its workload.
 
 use coracle::{
     Checksum, Client, ClientEvent, ClientOptions, ClusterId, NodeId, Outcome, Server, Ticks,
@@ -10,7 +10,7 @@ use crate::cluster::MEMBERS;
 use crate::hash::Hash;
 use crate::network::DATAGRAM_BYTES;
 
-/// A client that asks for one thing after the other.
+/// A client that sends one request at a time.
 pub struct User {
     client: Client<usize, Checksum, Random, MEMBERS, 256>,
     random: Random,
@@ -65,7 +65,7 @@ impl User {
         }
     }
 
-    /// Takes a datagram; whether it was one for this client, and new.
+    /// Receives a datagram, and returns whether it was new and for this client.
     pub fn receive(&mut self, from: usize, datagram: &[u8]) -> bool {
         self.client.step(from, datagram).is_ok()
     }

@@ -1,6 +1,6 @@
-//! NOR flash that does all that the contract of `NorFlash` allows when the power goes: a word that was
-//! being written is undefined, and so is a page that was being erased. With ECC such words may fail to
-//! read. No word may be written again before it is erased, whatever it reads as.
+//! NOR flash with every behaviour that the `NorFlash` contract allows in a power loss: a word being
+//! written is undefined, and so is a page being erased. With ECC, such words may fail to read. No
+//! word may be rewritten before it is erased, whatever it reads as.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -12,14 +12,14 @@ use rand_core::{Rng, SeedableRng};
 
 use super::script::Chance;
 
-/// Flash of words of `WORD` bytes, of which `READ` are read at once, and of pages of `PAGE`. Clones
-/// are the same chip.
+/// Flash that writes `WORD` bytes at a time, reads `READ`, and erases `PAGE`. Clones share one
+/// chip.
 #[derive(Clone, Debug)]
 pub struct Nor<const READ: usize, const WORD: usize, const PAGE: usize>(Rc<RefCell<Chip<Self>>>);
 
 #[derive(Clone, Debug)]
 struct Chip<Cut> {
-    /// At each step: how many chips are kept, of those that a loss of power there could leave.
+    /// The number of possible power-loss states that are saved at each step.
     patterns: u64,
     cuts: Vec<Cut>,
     bytes: Vec<u8>,
@@ -120,7 +120,7 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> Nor<READ, WORD, PA
         Self(Rc::new(RefCell::new(chip)))
     }
 
-    /// The power goes in the middle of the step of this number; the seed says what that leaves.
+    /// Makes the power fail during this step. The seed decides the resulting state.
     pub fn die_at(&self, step: u64, seed: u64) {
         let mut chip = self.0.borrow_mut();
         chip.dies_at = step;
@@ -177,14 +177,14 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> Nor<READ, WORD, PA
         self.0.borrow_mut().is_unreadable[at / WORD] = true;
     }
 
-    /// Fills all with what may have been there before.
+    /// Fills the chip with arbitrary earlier contents.
     pub fn fill(&self, seed: u64) {
         let mut bytes = self.bytes();
         Chance::seed_from_u64(seed).fill_bytes(&mut bytes);
         self.overwrite(&bytes);
     }
 
-    /// Puts bytes at the front, however they have come there.
+    /// Places bytes at the start of the chip directly.
     pub fn overwrite(&self, bytes: &[u8]) {
         let mut chip = self.0.borrow_mut();
         chip.bytes[..bytes.len()].copy_from_slice(bytes);
@@ -295,7 +295,7 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> NorFlash for Nor<R
         }
         let has_power = chip.step()?;
         chip.erases[from / PAGE] += 1;
-        // All words alike, or each for itself.
+        // Either all words share one fate, or each has its own.
         let (kind, is_alike) = (chip.chance.next_u64() % 6, !chip.has_ecc || chip.byte() < 128);
         for word in from / WORD..to / WORD {
             let kind = if is_alike { kind } else { chip.chance.next_u64() % 6 };
@@ -303,7 +303,7 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> NorFlash for Nor<R
                 let old = chip.bytes[byte];
                 chip.bytes[byte] = if has_power { chip.erased } else { chip.half_erase(old, kind) };
             }
-            // Only a word that is as it was, or wholly erased, has the right check bits for sure.
+            // Only an unchanged or fully erased word is sure to have valid check bits.
             chip.is_unreadable[word] = match kind {
                 _ if has_power => false,
                 0 => chip.is_unreadable[word],
@@ -324,7 +324,7 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> NorFlash for Nor<R
             return Ok(());
         }
         let has_power = chip.step()?;
-        // In order up to somewhere, or each word for itself.
+        // Either in order up to some point, or each word independently.
         let words = u64::try_from(bytes.len() / WORD).unwrap();
         let upto = usize::try_from(chip.chance.next_u64() % words).unwrap();
         let is_in_order = chip.chance.next_u64().is_multiple_of(2);

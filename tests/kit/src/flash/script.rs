@@ -1,4 +1,4 @@
-//! A run of storage: what is done one after the other, and what must be there after each.
+//! A storage script: a sequence of steps, and the expected state after each.
 
 use coracle::{
     ClusterId, EntryId, Epoch, HardState, Incarnation, Index, LogSize, Member, MemberId, Members,
@@ -23,14 +23,14 @@ pub fn layout(page: u32) -> Layout {
     Layout { offset: page, log_bytes, snapshot_bytes, memory_bytes: MEMORY }
 }
 
-/// One thing that is done.
+/// One step.
 #[derive(Clone, Debug)]
 pub enum Step {
     Write(Option<HardState>, Index, Vec<Vec<u8>>),
     Save(Picture),
     /// It arrives in chunks of this size, in any order, and some twice.
     Install(Picture, usize),
-    /// A part of a snapshot that never comes to its end.
+    /// Part of a snapshot that is never completed.
     Stage(Picture),
 }
 
@@ -151,7 +151,7 @@ fn next(state: &State, chance: &mut Chance) -> Step {
             entries(state, hard.term, Some(hard), chance)
         }
         3 if hard.term > Term(2) => {
-            // It may take the place of entries that it does not cover.
+            // It may replace entries that it does not cover.
             let applied = state.picture.as_ref().map_or(0, |picture| picture.applied.index.0);
             let ahead = last.index.0 - applied + 5;
             let index = Index(applied + 1 + chance.next_u64() % ahead);
@@ -253,7 +253,7 @@ pub fn save<F: NorFlash>(
     })
 }
 
-/// Hands some pieces over, the last first, and one of them twice.
+/// Writes some chunks in reverse order, and one of them twice.
 fn stage<F: NorFlash>(
     flash: &mut Flash<F>,
     picture: &Picture,
