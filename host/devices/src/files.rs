@@ -151,7 +151,7 @@ impl Fake {
         self.crash(|number| number < kept, chance)
     }
 
-    /// Like a power loss, on a file system that may reorder name changes.
+    /// Like `after_crash`, on a file system that may reorder name changes.
     pub fn after_unordered_crash(&self, chance: &mut impl Rng) -> Self {
         let kept = chance.next_u64();
         self.crash(|number| kept >> (number % 64) & 1 == 1, chance)
