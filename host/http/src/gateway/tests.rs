@@ -117,10 +117,10 @@ fn a_head_and_a_body_have_a_length_that_is_not_exceeded() {
     let close = "connection: close\r\n";
     expect(&put(MAX_BODY_BYTES, close), "200", &format!("\r\n\r\n{MAX_BODY_BYTES}"));
     // The client gets the response although it is still sending.
-    expect(&put(4 * MAX_BODY_BYTES, close), "413", "at most 1048576 bytes");
+    expect(&put(4 * MAX_BODY_BYTES, close), "413", "exceeds 1048576 bytes");
     let chunk = format!("{:x}\r\n{}\r\n", MAX_BODY_BYTES, "x".repeat(MAX_BODY_BYTES));
     let head = "PUT /length HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n";
-    expect(&ask(gateway.address(), &format!("{head}{chunk}{chunk}")), "413", "at most");
+    expect(&ask(gateway.address(), &format!("{head}{chunk}{chunk}")), "413", "exceeds");
 }
 
 #[test]
