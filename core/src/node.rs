@@ -11,6 +11,7 @@ mod image;
 mod levels;
 #[cfg(feature = "alloc")]
 mod long;
+mod long_log;
 mod pending;
 mod reply;
 mod request;
@@ -289,6 +290,16 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// See [`Raft::need_copies`].
     pub const fn need_copies(&mut self, copies: u8) {
         self.raft.need_copies(copies);
+    }
+
+    /// Pauses or resumes the applying of committed commands.
+    ///
+    /// A driver with a slow state machine pauses when its turn has lasted long enough, polls until
+    /// `None`, serves its socket and its timers, and resumes without waiting. Reads wait until their
+    /// index is applied, and the log's capacity bounds the backlog.
+    #[cfg(feature = "alloc")]
+    pub const fn pause_applying(&mut self, is_paused: bool) {
+        self.raft.pause_applying(is_paused);
     }
 
     /// Sets the key name that the status reports. Zero means unsealed.

@@ -37,6 +37,7 @@ mod replace;
 mod chunks;
 mod compaction;
 mod install;
+mod long_log;
 mod pace;
 mod send_snapshot;
 mod snapshot;
@@ -177,6 +178,9 @@ pub struct Raft<M, R, S, const N: usize> {
     least_copies: u8,
     /// Whether a follower may need a snapshot that does not exist yet.
     is_snapshot_wanted: bool,
+    /// Whether committed commands wait, so that the host can serve its socket.
+    #[cfg(feature = "alloc")]
+    is_apply_paused: bool,
 
     // Sets of peers.
     /// Peers due a datagram that acknowledges nothing.

@@ -47,6 +47,20 @@ pub trait Storage {
         Ticks(0)
     }
 
+    /// Whether the storage can keep more entries than the log holds.
+    ///
+    /// The node then drops applied entries from memory without a snapshot, and takes one only if
+    /// the storage [wants it](Self::wants_snapshot) or a follower needs it. After a restart, pass
+    /// the committed entries to [`Node::replay`](crate::Node::replay).
+    fn keeps_long_log(&self) -> bool {
+        false
+    }
+
+    /// Whether a [long log](Self::keeps_long_log) has grown enough to be worth a snapshot.
+    fn wants_snapshot(&self) -> bool {
+        false
+    }
+
     /// Makes a write durable, or submits it.
     ///
     /// # Errors

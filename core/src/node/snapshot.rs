@@ -64,6 +64,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Compacts the log when due, taking a snapshot if one is needed.
     #[inline]
     pub(super) fn make_room(&mut self) -> Result<(), ErrorOf<P>> {
+        if self.storage.keeps_long_log() {
+            return self.compact_long_log();
+        }
         if self.raft.needs_compaction() || self.raft.wants_snapshot() {
             self.compact()?;
         }
@@ -78,13 +81,18 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             return Ok(());
         }
         if self.raft.may_save_snapshot() {
-            if let Some(Saving::Done(outcome)) = self.save()? {
-                self.saved(outcome);
-            }
-            return Ok(());
+            return self.take_snapshot();
         }
         if !self.storage.is_durable() {
             self.raft.compact(self.raft.compactable());
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub(super) fn take_snapshot(&mut self) -> Result<(), ErrorOf<P>> {
+        if let Some(Saving::Done(outcome)) = self.save()? {
+            self.saved(outcome);
         }
         Ok(())
     }

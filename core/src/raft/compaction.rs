@@ -93,6 +93,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let covered = self.snapshot.map_or(Index::ZERO, |name| name.last.index);
         let covered = covered.min(self.applied).min(self.durability.durable_last());
         let upto = upto.min(self.compactable().max(covered));
+        self.drop_entries(upto);
+        self.log.base().index
+    }
+
+    /// Drops applied and durable entries up to `upto`.
+    pub(super) fn drop_entries(&mut self, upto: Index) {
         if upto > self.log.base().index {
             self.remember_base_configuration(upto);
             self.log.compact(upto);
@@ -101,7 +107,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             self.begin_term();
             self.advance_configuration();
         }
-        self.log.base().index
     }
 
     /// Whether a follower needs a snapshot and no suitable one is stored.
@@ -127,11 +132,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     #[must_use]
     pub fn may_save_snapshot(&self) -> bool {
         let is_useful = self.wants_snapshot() || self.is_worth_it(self.base_behind_snapshot());
-        let is_durable = self.applied <= self.durability.durable_last();
-        let is_free = !self.is_replacing_snapshot();
-        is_useful
-            && is_durable
-            && is_free
+        is_useful && self.can_save_snapshot()
+    }
+
+    pub(super) fn can_save_snapshot(&self) -> bool {
+        self.applied <= self.durability.durable_last()
+            && !self.is_replacing_snapshot()
             && self.now >= self.snapshot_retry_at
             && !self.would_interrupt_transfer()
     }
@@ -199,20 +205,20 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Whether less than `eighths`/8 of the log's bytes or slots are free.
     #[cfg_attr(target_pointer_width = "64", inline)]
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
-    fn has_less_room_than(&self, eighths: usize) -> bool {
+    pub(super) fn has_less_room_than(&self, eighths: usize) -> bool {
         self.log.free_bytes() < self.log.capacity_bytes() / 8 * eighths
             || self.log.free_entries() < self.log.slot_count() / 8 * eighths
     }
 
     /// Whether an append has failed for lack of space, or less than three eighths of the log are
     /// free. Commands may use only three quarters of the slots.
-    fn is_nearly_full(&self) -> bool {
+    pub(super) fn is_nearly_full(&self) -> bool {
         self.log.is_pressed() || self.has_less_room_than(3)
     }
 
     #[cfg_attr(target_pointer_width = "64", inline)]
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
-    fn is_worth_it(&self, upto: Index) -> bool {
+    pub(super) fn is_worth_it(&self, upto: Index) -> bool {
         let base = self.log.base().index;
         let held = self.log.last().index.since(base);
         upto.since(base) > if self.log.is_pressed() { 0 } else { held / 4 }
@@ -298,12 +304,17 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let behind = |progress: &&Progress| !matches!(progress.catch_up, CatchUp::Log);
         let sharing = leader.progress.iter().filter(behind).count();
         let count = u64::from(chunks.count());
-        let quota = u64::from(self.options.snapshot_chunks);
+        let quota = self.expected_chunks();
         let window = chunks.window(self.options.window_bytes);
         let heartbeat = self.options.timing.heartbeat.0;
         let at_quota = span(count.saturating_mul(wide(sharing)), heartbeat, quota);
         let sending = at_quota.max(span(count, self.round_trip(peer), u64::from(window)));
         sending.saturating_add(self.snapshot_time().0)
+    }
+
+    /// The chunks per heartbeat that a transfer is expected to reach. A larger quota is only a cap.
+    pub(super) fn expected_chunks(&self) -> u64 {
+        u64::from(self.options.snapshot_chunks.min(EXPECTED_CHUNKS))
     }
 
     fn round_trip(&self, peer: usize) -> u64 {
@@ -327,3 +338,5 @@ const LARGE_LOG_SLOTS: usize = 1 << 19;
 
 /// The pause between two waits for one follower, as a multiple of the wait.
 const PAUSE: u64 = 8;
+
+const EXPECTED_CHUNKS: u16 = 256;

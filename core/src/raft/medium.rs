@@ -95,6 +95,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.write_time().times(6).min(self.options.timing.election_max.times(3 * PATIENCE))
     }
 
+    /// Records that the snapshot being saved has made progress, so that it does not count as a stall.
+    pub(crate) fn on_snapshot_progress(&mut self) {
+        if self.durability.durable_last() == self.log.last().index {
+            self.medium.saving = Index::ZERO;
+        }
+    }
+
     /// Checks the leader's storage on each heartbeat, and transfers leadership if it has been
     /// stalled or full for too long.
     pub(super) fn check_storage_health(&mut self) {

@@ -154,13 +154,28 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         {
             return Some(Next::Reply(peer));
         }
-        if self.applied < self.commit {
+        if self.applied < self.commit && self.may_apply() {
             return Some(Next::Apply);
         }
         if self.has_finished_reads() {
             return Some(Next::Reads);
         }
         self.next_of_snapshots(is_hard_durable)
+    }
+
+    /// Pauses or resumes applying. Everything else continues, and reads wait for their index.
+    #[cfg(feature = "alloc")]
+    pub(crate) const fn pause_applying(&mut self, is_paused: bool) {
+        self.is_apply_paused = is_paused;
+    }
+
+    #[inline]
+    const fn may_apply(&self) -> bool {
+        #[cfg(feature = "alloc")]
+        if self.is_apply_paused {
+            return false;
+        }
+        true
     }
 
     /// Snapshot work, which has the lowest priority.

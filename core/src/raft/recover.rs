@@ -56,6 +56,9 @@ pub enum RecoverError {
     Shrunk(SetupError),
     /// The node has already run.
     Running,
+    /// The state machine cannot apply this committed entry, which another program or a later
+    /// version has written.
+    CannotApply(Index),
 }
 
 impl core::fmt::Display for RecoverError {
@@ -64,6 +67,11 @@ impl core::fmt::Display for RecoverError {
             Self::Malformed => f.write_str("the stored entries are damaged"),
             Self::Shrunk(error) => error.fmt(f),
             Self::Running => f.write_str("the node has already run"),
+            Self::CannotApply(index) => write!(
+                f,
+                "this program cannot apply entry {index}, which another program or a later version has \
+                 written: start that one"
+            ),
         }
     }
 }
@@ -125,9 +133,18 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// # Errors
     /// [`RecoverError`]: these entries were not taken.
     pub fn recover_run(&mut self, run: &[u8]) -> Result<(), RecoverError> {
+        match self.recover_prefix(run)? {
+            [] => Ok(()),
+            [..] => Err(RecoverError::Shrunk(SetupError::LogShrunk)),
+        }
+    }
+
+    /// Loads as many entries as fit, and returns the rest.
+    #[inline]
+    pub(crate) fn recover_prefix<'r>(&mut self, run: &'r [u8]) -> Result<&'r [u8], RecoverError> {
         let is_new = matches!(self.role, Role::Follower(Follower { leader: None, .. }));
         if run.is_empty() {
-            return Ok(());
+            return Ok(run);
         }
         if !is_new || self.now.0 > 0 {
             return Err(RecoverError::Running);
@@ -146,7 +163,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
             let length = self.log.bytes_between(before, self.log.last().index);
             if length == 0 {
-                return Err(RecoverError::Shrunk(SetupError::LogShrunk));
+                break;
             }
             rest = rest.get(length..).unwrap_or(&[]);
         }
@@ -157,7 +174,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.durability.all_durable(last);
         // The stored commit index may exceed the log, if unconfirmed writes were lost.
         self.advance_commit(self.hard.commit.min(last));
-        self.check_sizes().map_err(RecoverError::Shrunk)
+        self.check_sizes().map_err(RecoverError::Shrunk)?;
+        Ok(rest)
     }
 
     /// Searches the log for a configuration that lists this incarnation, since the latest one may

@@ -80,6 +80,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 CatchUp::Sending(chunks) if chunks.name.last.index < base => {
                     self.restart_transfer(peer, chunks.has_begun());
                 }
+                // Its heartbeats must name an entry that the log still has.
+                CatchUp::Wanting if progress.next <= base => self.restart_transfer(peer, false),
                 CatchUp::Log | CatchUp::Wanting | CatchUp::Sending(_) => {}
             }
         }
@@ -193,7 +195,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     pub(super) fn on_chunk_reply(&mut self, peer: usize, reply: &ChunkReply) {
         let base = self.log.base().index;
         let (now, window) = (self.now, self.options.window_bytes);
-        let quota = u64::from(self.options.snapshot_chunks);
+        let quota = self.expected_chunks();
         let (heartbeat, limits) = (self.options.timing.heartbeat, self.retransmission());
         let (Role::Leader(leader), Some(link)) = (&mut self.role, self.links.get(peer)) else {
             return self.count_stale();

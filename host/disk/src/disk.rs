@@ -16,6 +16,7 @@ use crate::error::DiskError;
 use crate::files::Files;
 use crate::format::Identity;
 use crate::gathered::{Gathered, Removal, StagingFile};
+use crate::growth::Growth;
 use crate::medium::{Batch, Medium};
 use crate::names::{SNAPSHOT, STAGED};
 use crate::options::Options;
@@ -48,6 +49,8 @@ pub struct Disk<F: Files> {
     staged: Option<Staged<F>>,
     /// An abandoned snapshot. Its file must be gone before the next one is created.
     removal: Option<Removal>,
+    growth: Growth,
+    was_long: bool,
 }
 
 /// A snapshot that the node may send.
@@ -130,9 +133,21 @@ impl<F: Files> Disk<F> {
             None => None,
             Some(_) => Some(KeptSnapshot::File(ReadAhead::new(snapshot::read(&files)?.1, mode))),
         };
+        let snapshot = recovered.snapshot.as_ref().map_or(0, |kept| kept.length);
+        let growth = Growth::new(snapshot, recovered.run.len() as u64, medium.is_long());
+        let was_long = medium.was_long();
         let shared = Shared::new(medium, mode);
-        let disk =
-            Self { files, shared, thread: None, stepper: None, kept, staged: None, removal: None };
+        let disk = Self {
+            files,
+            shared,
+            thread: None,
+            stepper: None,
+            kept,
+            staged: None,
+            removal: None,
+            growth,
+            was_long,
+        };
         Ok((disk, recovered))
     }
 
@@ -141,7 +156,8 @@ impl<F: Files> Disk<F> {
     /// # Errors
     /// If a write has failed. The node must stop.
     pub fn take_news(&mut self) -> Result<News, DiskError> {
-        let writer::News { durable, saved, installed } = self.shared.take_news()?;
+        let (writer::News { durable, saved, installed }, is_long) = self.shared.take_news()?;
+        self.growth.is_marked = is_long;
         let saved = saved.map(|saved| self.on_saved(saved));
         let is_installed = installed.is_some();
         if let Some(installed) = installed {
@@ -154,6 +170,7 @@ impl<F: Files> Disk<F> {
     fn on_saved(&mut self, saved: Option<(F::File, Sums)>) -> SaveOutcome {
         let Some((file, sums)) = saved else { return SaveOutcome::NoRoom };
         let summary = sums.summary();
+        self.growth.on_saved(summary.length);
         self.replace_kept(KeptSnapshot::File(ReadAhead::new((file, sums), self.shared.mode)));
         SaveOutcome::Kept(summary)
     }
@@ -229,6 +246,34 @@ impl<F: Files> Disk<F> {
         })
     }
 
+    /// Lets the log on disk outgrow the one in memory, whose capacity is `log_bytes`, whenever the
+    /// snapshot is larger than that. Snapshots then cost in proportion to the entries.
+    ///
+    /// Version 0.1.0 refuses such a directory, so call this only when no rollback to it is needed.
+    /// Call it again after each start.
+    pub const fn allow_long_log(&mut self, log_bytes: u64) {
+        self.growth.memory = Some(log_bytes);
+    }
+
+    /// Whether [`allow_long_log`](Self::allow_long_log) was called.
+    #[must_use]
+    pub const fn allows_long_log(&self) -> bool {
+        self.growth.memory.is_some()
+    }
+
+    /// Whether the directory had a long log when it was opened. Its node must then be started with
+    /// [`Recovered::empty_raft`] and [`Recovered::replay`], as [`start_node`](Disk::start_node) does.
+    #[must_use]
+    pub const fn needs_replay(&self) -> bool {
+        self.was_long
+    }
+
+    /// The length of the current snapshot in bytes; zero without one.
+    #[must_use]
+    pub const fn snapshot_bytes(&self) -> u64 {
+        self.growth.snapshot_bytes()
+    }
+
     /// Whether the file system has refused space for the log's next segment. A slow disk can lack
     /// [`room`](Storage::room) too, until its queued writes are done.
     #[must_use]
@@ -273,6 +318,15 @@ impl<F: Files> Storage for Disk<F> {
         usize::try_from(self.shared.room()).unwrap_or(usize::MAX)
     }
 
+    #[inline]
+    fn keeps_long_log(&self) -> bool {
+        self.growth.is_long()
+    }
+
+    fn wants_snapshot(&self) -> bool {
+        self.growth.is_snapshot_due()
+    }
+
     fn persist(&mut self, write: &Write<'_>, receipt: Receipt) -> Result<Persisted, DiskError> {
         let [front, back] = write.runs;
         let mut runs = Vec::with_capacity(1);
@@ -280,6 +334,8 @@ impl<F: Files> Storage for Disk<F> {
             let mut run = Vec::with_capacity(front.len() + back.len());
             run.extend(front);
             run.extend(back);
+            self.growth.on_logged(run.len() as u64);
+            self.shared.want_long_log(self.growth.space_wanted());
             runs.push((write.first, run));
         }
         self.shared.submit(Batch { hard: write.hard, runs }, receipt)?;
@@ -296,6 +352,7 @@ impl<F: Files> Storage for Disk<F> {
             return Ok(Saving::Done(SaveOutcome::NoRoom));
         }
         self.shared.save(SnapshotMeta::of(snapshot), blocks)?;
+        self.growth.on_submitted();
         Ok(Saving::Submitted)
     }
 
@@ -309,8 +366,13 @@ impl<F: Files> Storage for Disk<F> {
         self.discard_staged();
         self.removal = None;
         self.stepper.iter().for_each(Stepper::flush);
-        let saved =
-            self.shared.after_all(|medium| medium.found_summed(hard, snapshot, contents))?;
+        let saved = self.shared.after_all(|medium| {
+            medium.want_long_log(None);
+            medium.found_summed(hard, snapshot, contents)
+        })?;
+        if let Some((_, sums)) = &saved {
+            self.growth = Growth::new(sums.length(), 0, false);
+        }
         Ok(self.on_saved(saved))
     }
 
@@ -360,6 +422,8 @@ impl<F: Files> Storage for Disk<F> {
         let (gathered, summary) = (Arc::new(gathered), Summary { length, checksum });
         // Close the old file first, so that its space is free when the log restarts.
         self.replace_kept(KeptSnapshot::Memory(Arc::clone(&gathered)));
+        self.growth.on_replaced(length);
+        self.shared.want_long_log(self.growth.space_wanted());
         let meta = SnapshotMeta::of(snapshot);
         self.shared.install(Complete { gathered, room, meta, summary }, receipt)?;
         Ok(Persisted::Submitted)

@@ -7,6 +7,9 @@ pub const VERSION: u32 = 1;
 /// The version in a witness's file, which keeps a server from starting on it. Earlier programs
 /// refuse it as unknown.
 pub(crate) const WITNESS_VERSION: u64 = 2;
+/// The version in a segment of a long log. Its layout is the same, but earlier programs could not
+/// load that many entries, and refuse it as unknown.
+const LONG_SEGMENT_VERSION: u64 = 2;
 
 /// The node that owns a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +68,8 @@ pub(crate) struct SegmentHead {
     pub salt: u64,
     /// The entry before its first record.
     pub previous: EntryId,
+    /// Whether the log on disk may outgrow the one in memory while this segment is written.
+    pub is_long: bool,
 }
 
 /// How far the log is confirmed.
@@ -195,7 +200,8 @@ impl SegmentHead {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(SEGMENT_HEAD_BYTES);
         bytes.extend(SEGMENT_MAGIC);
-        words(&mut bytes, &[u64::from(VERSION), 0, self.number, self.size, self.first]);
+        let version = if self.is_long { LONG_SEGMENT_VERSION } else { u64::from(VERSION) };
+        words(&mut bytes, &[version, 0, self.number, self.size, self.first]);
         words(&mut bytes, &[self.incarnation.0, self.salt]);
         words(&mut bytes, &[self.previous.term.0, self.previous.index.0]);
         seal(&mut bytes);
@@ -204,12 +210,15 @@ impl SegmentHead {
 
     /// Fails with `Some(version)` for another version, and with `None` for damage.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Option<u64>> {
-        let mut rest = checked(bytes.get(..SEGMENT_HEAD_BYTES).ok_or(None)?, SEGMENT_MAGIC)?;
+        let bytes = bytes.get(..SEGMENT_HEAD_BYTES).ok_or(None)?;
+        let long = checked_as(LONG_SEGMENT_VERSION, bytes, SEGMENT_MAGIC);
+        let is_long = long.is_ok();
+        let mut rest = long.or_else(|_| checked(bytes, SEGMENT_MAGIC))?;
         let mut word = || take(&mut rest).ok_or(None);
         let (number, size, first) = (word()?, word()?, word()?);
         let (incarnation, salt) = (Incarnation(word()?), word()?);
         let previous = EntryId { term: Term(word()?), index: Index(word()?) };
-        Ok(Self { number, size, first, incarnation, salt, previous })
+        Ok(Self { number, size, first, incarnation, salt, previous, is_long })
     }
 }
 

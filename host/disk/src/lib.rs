@@ -118,6 +118,7 @@ mod error;
 mod files;
 mod format;
 mod gathered;
+mod growth;
 mod later;
 mod log;
 mod medium;

@@ -36,6 +36,8 @@ pub(crate) struct Reserve<F: Files> {
     files: F,
     pub(crate) options: Options,
     spare: Option<(F::File, u64)>,
+    /// If the node wants a long log: the free bytes that this needs.
+    pub(crate) long_log_space: Option<u64>,
 }
 
 /// The recovered end of a log.
@@ -77,7 +79,8 @@ impl<F: Files> Log<F> {
     ) -> Result<Self, DiskError> {
         let files = reserve.files.clone();
         let salt = reserve.options.salt ^ number;
-        let head = SegmentHead { number, size: 0, first, incarnation, salt, previous };
+        let is_long = reserve.affords_long_log();
+        let head = SegmentHead { number, size: 0, first, incarnation, salt, previous, is_long };
         let (file, head) = reserve.begin(head)?;
         Ok(Self {
             files,
@@ -124,6 +127,11 @@ impl<F: Files> Log<F> {
 
     pub(crate) const fn number(&self) -> u64 {
         self.head.number
+    }
+
+    /// Whether the current segment belongs to a long log.
+    pub(crate) const fn is_long(&self) -> bool {
+        self.head.is_long
     }
 
     /// The position before which all records are durable.
@@ -218,12 +226,9 @@ impl<F: Files> Log<F> {
         Ok(())
     }
 
-    /// Deletes the segments before this one. It is harmless if a crash brings them back.
-    pub(crate) fn drop_before(&mut self, number: u64) -> Result<(), DiskError> {
-        for (older, _) in self.older.extract_if(.., |(older, _)| *older < number) {
-            remove(&self.files, &segment_name(older))?;
-        }
-        Ok(())
+    /// Forgets the segments before this one, and returns their numbers for deletion.
+    pub(crate) fn take_before(&mut self, number: u64) -> impl Iterator<Item = u64> {
+        self.older.extract_if(.., move |(older, _)| *older < number).map(|(older, _)| older)
     }
 
     fn no_room(&self) -> DiskError {
@@ -237,7 +242,7 @@ impl<F: Files> Log<F> {
 
 impl<F: Files> Reserve<F> {
     pub(crate) const fn new(files: F, options: Options) -> Self {
-        Self { files, options, spare: None }
+        Self { files, options, spare: None, long_log_space: None }
     }
 
     /// The usable bytes already allocated for the next segment.
@@ -280,6 +285,13 @@ impl<F: Files> Reserve<F> {
     pub(crate) fn has_plenty(&self) -> Result<bool, DiskError> {
         let wanted = self.next_snapshot_bytes()? + 4 * self.options.segment_bytes;
         Ok(self.files.free().is_none_or(|free| free >= wanted))
+    }
+
+    /// Whether a long log is wanted, and would leave space for the snapshot that ends it.
+    fn affords_long_log(&self) -> bool {
+        self.long_log_space.is_some_and(|space| {
+            self.files.free().is_none_or(|free| free >= space + 4 * self.options.segment_bytes)
+        })
     }
 
     /// Estimates the next snapshot's size as slightly more than the last one's.

@@ -34,6 +34,10 @@ pub struct Medium<F: Files> {
     written: Option<Written<F>>,
     /// Whether the last attempt to allocate the next segment found too little space.
     has_missed: bool,
+    /// Whether the log that was opened has a long segment.
+    was_long: bool,
+    /// Segments that are still to be deleted. It is harmless if a crash keeps them or brings them back.
+    obsolete: Vec<u64>,
 }
 
 struct Written<F: Files> {
@@ -59,7 +63,17 @@ impl<F: Files> Medium<F> {
         }
         let reserve = Reserve::new(files.clone(), options);
         let end = EndFile::new(files.clone());
-        let mut medium = Self { files, identity, reserve, end, written: None, has_missed: false };
+        let was_long = found.is_long;
+        let mut medium = Self {
+            files,
+            identity,
+            reserve,
+            end,
+            written: None,
+            has_missed: false,
+            was_long,
+            obsolete: Vec::new(),
+        };
         clear(&medium.files, &found.void)?;
         let Found { recovered, slot, is_far_trusted, tail, next, .. } = found;
         match slot {
@@ -190,13 +204,29 @@ impl<F: Files> Medium<F> {
     /// the medium must not be used again. This also fails, changing nothing, if the log was
     /// restarted since [`begin_save`](Self::begin_save).
     pub fn finish_save(&mut self, plan: &Plan<F>) -> Result<(), DiskError> {
+        self.switch_snapshot(plan)?;
+        self.sweep(usize::MAX).map(drop)
+    }
+
+    /// Like `finish_save`, but leaves the covered segments to [`sweep`](Self::sweep).
+    pub(crate) fn switch_snapshot(&mut self, plan: &Plan<F>) -> Result<(), DiskError> {
         let is_there = |written: &Written<F>| written.log.has(plan.segment());
         if !self.written.as_ref().is_some_and(is_there) {
             return Err(plan.fail("renamed", std::io::ErrorKind::InvalidInput.into()));
         }
         self.replace(SNAPSHOT_NEW)?;
-        let written = self.written.as_mut();
-        written.map_or(Ok(()), |written| written.log.drop_before(plan.segment()))
+        if let Some(written) = &mut self.written {
+            self.obsolete.extend(written.log.take_before(plan.segment()));
+        }
+        Ok(())
+    }
+
+    /// Deletes up to `count` obsolete segments, and returns whether more are left.
+    pub(crate) fn sweep(&mut self, count: usize) -> Result<bool, DiskError> {
+        for number in self.obsolete.drain(..count.min(self.obsolete.len())) {
+            remove(&self.files, &segment_name(number))?;
+        }
+        Ok(!self.obsolete.is_empty())
     }
 
     /// Replaces all stored data with a new incarnation's hard state and a snapshot that `contents`
@@ -252,7 +282,8 @@ impl<F: Files> Medium<F> {
     fn restart_log_after(&mut self, base: EntryId) -> Result<(), DiskError> {
         let Some(Written { mut slots, mut log }) = self.written.take() else { return Ok(()) };
         let number = log.number() + 1;
-        log.drop_before(number)?;
+        self.obsolete.extend(log.take_before(number));
+        self.sweep(usize::MAX)?;
         // A deleted file's space is freed only once it is closed, and the next segment may need it.
         drop(log);
         remove(&self.files, &segment_name(number - 1))?;
@@ -393,6 +424,20 @@ impl<F: Files> Medium<F> {
         let waste = RECORD_OVERHEAD + self.reserve.options.entry_bytes;
         let usable = self.reserve.left().saturating_sub(waste);
         usable.saturating_sub(self.reserve.options.margin())
+    }
+
+    /// Makes new segments long if this many bytes are free, or with `None` never.
+    pub(crate) const fn want_long_log(&mut self, space: Option<u64>) {
+        self.reserve.long_log_space = space;
+    }
+
+    /// Whether the current segment belongs to a long log.
+    pub(crate) fn is_long(&self) -> bool {
+        self.written.as_ref().is_some_and(|written| written.log.is_long())
+    }
+
+    pub(crate) const fn was_long(&self) -> bool {
+        self.was_long
     }
 
     /// The last entry written.

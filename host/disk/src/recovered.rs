@@ -73,6 +73,8 @@ pub(crate) struct Found {
     pub(crate) next: SegmentStart,
     /// Obsolete segments.
     pub(crate) void: Vec<u64>,
+    /// Whether a segment that is still needed belongs to a long log.
+    pub(crate) is_long: bool,
 }
 
 impl Recovered {
@@ -109,6 +111,7 @@ struct Replay {
     ends: Vec<(usize, Term)>,
     /// The highest index seen so far.
     highest: Index,
+    is_long: bool,
 }
 
 pub(crate) fn find<F: Files>(files: &F) -> Result<Found, DiskError> {
@@ -172,6 +175,7 @@ pub(crate) fn find<F: Files>(files: &F) -> Result<Found, DiskError> {
         tail,
         next: SegmentStart::fresh(from),
         void,
+        is_long: replay.is_long,
     })
 }
 
@@ -204,6 +208,7 @@ fn without_state<F: Files>(
         tail: None,
         next: SegmentStart::fresh(1),
         void,
+        is_long: false,
     })
 }
 
@@ -328,6 +333,7 @@ impl Replay {
                 let what = format!("this segment belongs to another incarnation ({other})");
                 return Err(DiskError::Foreign { file: path, what });
             }
+            self.is_long |= head.is_long;
             let following = match numbers.get(place + 1) {
                 Some(next) => Some(read_segment_head(files, *next)?),
                 None => None,

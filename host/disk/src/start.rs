@@ -4,11 +4,12 @@ use std::path::Path;
 
 use coracle::rand_core::Rng;
 use coracle::{
-    Memory, Node, NodeId, Options as NodeOptions, Platform, Raft, RaftOf, RecoverError, Seal,
-    SetupError,
+    Index, Memory, Node, NodeId, Options as NodeOptions, Platform, Raft, RaftOf, RecoverError,
+    Seal, SetupError,
 };
 
 use crate::disk::{Disk, News};
+use crate::entry::{fitting, walk};
 use crate::error::{DiskError, RaftError, StartError};
 use crate::files::{Directory, Files};
 use crate::format::Identity;
@@ -66,8 +67,14 @@ impl<F: Files> Disk<F> {
         let identity = Identity::new(options.cluster, options.id);
         let opened = Self::open(files, identity, disk_options, wake);
         let (disk, recovered) = opened.map_err(StartError::Disk)?;
-        let raft: Result<RaftOf<P, MEMBERS>, _> = recovered.raft(options, others, parts);
-        let raft = raft.map_err(|error| StartError::Raft { directory, error })?;
+        let needs_replay = disk.needs_replay();
+        let raft: Result<RaftOf<P, MEMBERS>, _> = if needs_replay {
+            recovered.empty_raft(options, others, parts)
+        } else {
+            recovered.raft(options, others, parts)
+        };
+        let fail = |error| StartError::Raft { directory: directory.clone(), error };
+        let raft = raft.map_err(fail)?;
         let contents = recovered.snapshot.as_ref().map(|kept| disk.reader(kept)).transpose();
         let contents = contents.map_err(StartError::Disk)?;
         let mut node = Node::new(raft, disk, machine);
@@ -75,6 +82,9 @@ impl<F: Files> Disk<F> {
             && node.restore(&mut contents).is_err()
         {
             return Err(contents.into_error());
+        }
+        if needs_replay {
+            recovered.replay(&mut node).map_err(fail)?;
         }
         Ok(node)
     }
@@ -117,14 +127,54 @@ impl Recovered {
         &self,
         options: &NodeOptions,
         others: &[NodeId],
-        (memory, random, seal): (M, R, S),
+        parts: (M, R, S),
     ) -> Result<Raft<M, R, S, N>, RaftError> {
-        let Some(saved) = self.saved() else {
-            return Ok(Raft::new(options, others, memory, random, seal)?);
-        };
-        let mut raft = Raft::recover(options, others, memory, random, seal, &saved)?;
+        let mut raft = self.empty_raft(options, others, parts)?;
         raft.recover_run(&self.run)?;
         Ok(raft)
+    }
+
+    /// Like [`raft`](Self::raft), but loads no entries. This is for a disk that
+    /// [needs a replay](Disk::needs_replay): restore the snapshot, and call [`replay`](Self::replay).
+    ///
+    /// # Errors
+    /// [`RaftError`]. Nothing has changed.
+    pub fn empty_raft<M: Memory, R: Rng, S: Seal, const N: usize>(
+        &self,
+        options: &NodeOptions,
+        others: &[NodeId],
+        (memory, random, seal): (M, R, S),
+    ) -> Result<Raft<M, R, S, N>, RaftError> {
+        Ok(match self.saved() {
+            None => Raft::new(options, others, memory, random, seal)?,
+            Some(saved) => Raft::recover(options, others, memory, random, seal, &saved)?,
+        })
+    }
+
+    /// Applies the committed entries to a node that has restored the snapshot, and loads the rest.
+    ///
+    /// # Errors
+    /// [`RaftError`]. The node must not be used, and the directory is unchanged.
+    pub fn replay<
+        P: Platform,
+        const MEMBERS: usize,
+        const SESSIONS: usize,
+        const PENDING: usize,
+    >(
+        &self,
+        node: &mut Node<P, MEMBERS, SESSIONS, PENDING>,
+    ) -> Result<(), RaftError> {
+        let commit = self.hard.map_or(Index::ZERO, |hard| hard.commit);
+        let entries = walk(&self.run, self.base.index.next()).flatten();
+        let bytes = entries.take_while(|it| it.id.index <= commit).map(|it| it.bytes.len()).sum();
+        let (mut committed, later) = self.run.split_at(bytes);
+        while !committed.is_empty() {
+            // The log validates all of a run, however little of it fits.
+            let (now, rest) = committed.split_at(fitting(committed, REPLAY_BYTES).0);
+            node.replay(now)?;
+            committed = rest;
+        }
+        Ok(node.recover_entries(|_, load| load(later))?)
     }
 }
 
@@ -143,3 +193,6 @@ impl From<RecoverError> for RaftError {
         }
     }
 }
+
+/// More than the largest entry.
+const REPLAY_BYTES: usize = 128 << 10;

@@ -6,12 +6,13 @@ mod queue;
 mod stepped;
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::error::DiskError;
-use crate::files::Files;
+use crate::files::{File, Files};
 use crate::medium::{Batch, Medium};
 use crate::saving::PendingSave;
 use crate::snapshot::{Blocks, SnapshotMeta};
@@ -27,6 +28,8 @@ pub(crate) struct Shared<F: Files, T> {
     changed: Condvar,
     /// Locked during writes.
     medium: Mutex<Medium<F>>,
+    /// The free bytes that a long log needs; zero if none is wanted.
+    long_log_space: AtomicU64,
     pub(crate) mode: Mode,
 }
 
@@ -39,6 +42,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
             room: medium.room(),
             room_after_install: medium.room_after_install(),
             is_out_of_space: medium.is_out_of_space(),
+            is_long: medium.is_long(),
             is_writing: false,
             is_saving: false,
             is_closed: false,
@@ -46,8 +50,14 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
             is_awaited: false,
             needs_wake: false,
         };
-        let changed = Condvar::new();
-        Arc::new(Self { queue: Mutex::new(queue), changed, medium: Mutex::new(medium), mode })
+        let (changed, long_log_space) = (Condvar::new(), AtomicU64::new(0));
+        Arc::new(Self {
+            queue: Mutex::new(queue),
+            changed,
+            medium: Mutex::new(medium),
+            long_log_space,
+            mode,
+        })
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue<F, T>> {
@@ -68,7 +78,8 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
                 batch.runs.extend(more.runs);
                 *last = receipt;
             }
-            Some(Job::Save(..) | Job::Finish | Job::Install(..) | Job::Close(_)) | None => {
+            Some(Job::Save(..) | Job::Finish | Job::Sweep | Job::Install(..) | Job::Close(_))
+            | None => {
                 queue.jobs.push_back(Job::Write(more, receipt));
             }
         }
@@ -122,9 +133,15 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         }
     }
 
-    /// Returns the work completed since the last call.
-    pub(crate) fn take_news(&self) -> Result<News<F, T>, DiskError> {
-        Ok(std::mem::replace(&mut self.healthy_queue()?.news, News::none()))
+    /// Returns the work completed since the last call, and whether the current segment is long.
+    pub(crate) fn take_news(&self) -> Result<(News<F, T>, bool), DiskError> {
+        let mut queue = self.healthy_queue()?;
+        Ok((std::mem::replace(&mut queue.news, News::none()), queue.is_long))
+    }
+
+    /// See [`Medium::want_long_log`].
+    pub(crate) fn want_long_log(&self, space: Option<u64>) {
+        self.long_log_space.store(space.unwrap_or(0), Ordering::Relaxed);
     }
 
     pub(crate) fn room(&self) -> u64 {
@@ -229,6 +246,8 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         saving: &mut Option<PendingSave<F>>,
         news: &mut News<F, T>,
     ) -> Result<(), DiskError> {
+        let space = self.long_log_space.load(Ordering::Relaxed);
+        medium.want_long_log((space > 0).then_some(space));
         match job {
             Job::Write(batch, receipt) => {
                 medium.write(&batch)?;
@@ -247,7 +266,8 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
                 if let Some((plan, outcome)) = saving.take().map(PendingSave::end) {
                     let saved = outcome?;
                     if saved.is_some() {
-                        medium.finish_save(&plan)?;
+                        medium.switch_snapshot(&plan)?;
+                        self.sweep(medium)?;
                     }
                     news.saved = Some(saved);
                 }
@@ -259,9 +279,25 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
                 medium.install(&file, &meta.snapshot()?, extent)?;
                 (news.durable, news.installed) = (Some(receipt), Some((file, gathered.sums())));
             }
-            Job::Close(file) => drop(file),
+            Job::Sweep => self.sweep(medium)?,
+            Job::Close(file) => self.free(file),
         }
         Ok(())
+    }
+
+    fn sweep(&self, medium: &mut Medium<F>) -> Result<(), DiskError> {
+        if medium.sweep(SWEPT_SEGMENTS)? {
+            self.queue().jobs.push_back(Job::Sweep);
+        }
+        Ok(())
+    }
+
+    /// Closes a replaced snapshot. Freeing a large one would hold up the writes behind it.
+    fn free(&self, file: Arc<F::File>) {
+        if self.mode == Mode::Threaded && file.length().is_ok_and(|length| length > LARGE_BYTES) {
+            // Without a thread, the file is closed here.
+            let _detached = thread::Builder::new().name("closing".to_owned()).spawn(|| drop(file));
+        }
     }
 
     /// Writes a leader's snapshot to its file. If the disk is full, this waits for space: the node
@@ -354,3 +390,5 @@ impl<F: Files, T: Copy + Send + 'static> Drop for OnWritten<F, T> {
 const SETTLE_AFTER: Duration = Duration::from_millis(20);
 /// The retry interval for allocations on a full disk.
 const RESERVE_INTERVAL: Duration = Duration::from_millis(200);
+const SWEPT_SEGMENTS: usize = 4;
+const LARGE_BYTES: u64 = 32 << 20;

@@ -23,6 +23,8 @@ pub(super) struct Queue<F: Files, T> {
     /// What `room` would be if a leader's snapshot replaced the log now.
     pub(super) room_after_install: u64,
     pub(super) is_out_of_space: bool,
+    /// Whether the current segment belongs to a long log.
+    pub(super) is_long: bool,
     pub(super) is_writing: bool,
     /// Whether the node's own snapshot is being saved. Other snapshots wait until it is in place.
     pub(super) is_saving: bool,
@@ -43,6 +45,8 @@ pub(super) enum Job<F: Files, T> {
     Save(SnapshotMeta, Blocks),
     /// Makes that snapshot current, once its file is written.
     Finish,
+    /// Deletes a few of the segments that it covers, so that writes never wait for all of them.
+    Sweep,
     /// Writes a leader's snapshot and makes it current.
     Install(Box<Complete<F>>, T),
     /// Closes a replaced file, since freeing its space may be slow.
@@ -76,7 +80,7 @@ impl<F: Files, T> Queue<F, T> {
     pub(super) fn has_ready_job(&self) -> bool {
         match self.jobs.front() {
             None => false,
-            Some(Job::Write(..) | Job::Finish | Job::Close(_)) => true,
+            Some(Job::Write(..) | Job::Finish | Job::Sweep | Job::Close(_)) => true,
             Some(Job::Save(..) | Job::Install(..)) => !self.is_saving,
         }
     }
@@ -113,6 +117,7 @@ impl<F: Files, T> Queue<F, T> {
     pub(super) fn measure(&mut self, medium: &Medium<F>) {
         self.room_after_install = medium.room_after_install();
         self.is_out_of_space = medium.is_out_of_space();
+        self.is_long = medium.is_long();
         let install = self.jobs.iter().position(|job| matches!(job, Job::Install(..)));
         let at_first = match install {
             None => medium.room(),
@@ -122,7 +127,7 @@ impl<F: Files, T> Queue<F, T> {
         let behind = self.jobs.iter().skip(install.map_or(0, |place| place + 1));
         let taken = behind.map(|job| match job {
             Job::Write(batch, _) => taken_by(batch),
-            Job::Save(..) | Job::Finish | Job::Install(..) | Job::Close(_) => 0,
+            Job::Save(..) | Job::Finish | Job::Sweep | Job::Install(..) | Job::Close(_) => 0,
         });
         self.room = at_first.saturating_sub(taken.sum());
     }

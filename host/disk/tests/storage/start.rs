@@ -190,6 +190,25 @@ fn a_node_starts_from_nothing_from_entries_and_from_a_snapshot() {
 }
 
 #[test]
+fn a_node_starts_from_a_log_that_is_far_longer_than_its_memory() {
+    let path = place("long");
+    for (before, after) in [(0, 1000), (1000, 1500), (1500, 1501)] {
+        let mut node = start::<BALLAST>(&path, &options()).unwrap();
+        assert_eq!(node.storage().needs_replay(), before > 0);
+        node.storage_mut().allow_long_log(2048);
+        count_to(&mut node, before, after);
+        assert!(before == 0 || node.status().counters.snapshots_saved == 0);
+    }
+    let found = Recovered::read(&ReadOnly::look(&path).unwrap()).unwrap();
+    assert!(found.run.len() > 4 * 2048, "{} bytes", found.run.len());
+
+    // Without the permission, the next snapshots make it an ordinary directory again.
+    count_to(&mut start::<BALLAST>(&path, &options()).unwrap(), 1501, 2000);
+    assert!(!start::<BALLAST>(&path, &options()).unwrap().storage().needs_replay());
+    std::fs::remove_dir_all(&path).unwrap();
+}
+
+#[test]
 fn what_keeps_a_node_from_starting_is_said_with_its_place() {
     let path = place("refused");
     let refused = |error: StartError| {

@@ -1,0 +1,61 @@
+//! A node whose storage [keeps a long log](Storage::keeps_long_log).
+
+use super::{Node, Platform, apply};
+use crate::options::SetupError;
+use crate::raft::RecoverError;
+use crate::storage::Storage;
+
+impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
+    Node<P, MEMBERS, SESSIONS, PENDING>
+{
+    /// Applies a run of stored entries, and drops them from the log. It may be longer than the log.
+    ///
+    /// This restarts a node whose storage [keeps a long log](Storage::keeps_long_log). Restore the
+    /// snapshot, replay the entries up to the stored commit index in order, and load the later ones
+    /// with [`recover_entries`](Self::recover_entries). No [`Event::Applied`](super::Event::Applied)
+    /// reports these commands.
+    ///
+    /// # Errors
+    /// [`RecoverError`]. The node must not be used, and its storage is unchanged.
+    pub fn replay(&mut self, run: &[u8]) -> Result<(), RecoverError> {
+        let mut rest = run;
+        // Terminates: `rest` shrinks.
+        while !rest.is_empty() {
+            let before = rest.len();
+            rest = self.raft.recover_prefix(rest)?;
+            if rest.len() == before {
+                return Err(RecoverError::Shrunk(SetupError::LogShrunk));
+            }
+            // Bounded by the number of log slots.
+            while let Some(entry) = self.raft.next_to_apply() {
+                let Ok(applied) = apply::apply(entry, &mut self.machine, &mut self.sessions) else {
+                    self.is_dead = true;
+                    return Err(RecoverError::CannotApply(self.raft.applied().next()));
+                };
+                let _unreported = self.on_applied(applied);
+            }
+            self.raft.drop_replayed();
+        }
+        Ok(())
+    }
+
+    /// Reports that the snapshot being saved has made progress.
+    ///
+    /// A leader whose log is full hands over if its snapshot takes long. For a large state that is
+    /// futile, since a successor would take just as long.
+    pub fn report_snapshot_progress(&mut self) {
+        self.raft.on_snapshot_progress();
+    }
+
+    /// Shortens the log in memory, and takes a snapshot when one is due.
+    #[inline(never)]
+    pub(super) fn compact_long_log(&mut self) -> Result<(), <P::Storage as Storage>::Error> {
+        if self.raft.is_log_crowded() {
+            self.raft.shorten_log();
+        }
+        if self.raft.needs_snapshot_of_long_log(self.storage.wants_snapshot()) {
+            self.take_snapshot()?;
+        }
+        Ok(())
+    }
+}
