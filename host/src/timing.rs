@@ -48,15 +48,6 @@ impl Profile {
             Self::Quiet => Timing::quiet(SECOND),
         }
     }
-
-    /// Snapshot chunks per heartbeat: 6 MB/s, or 1 MB/s on quiet links.
-    pub const fn snapshot_chunks(self) -> u16 {
-        match self {
-            Self::Lan => 256,
-            Self::Wan => 1280,
-            Self::Quiet => 2560,
-        }
-    }
 }
 
 impl fmt::Display for Profile {

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use coracle::Ticks;
 use coracle_disk::{Ballot, DiskError, Identity, Recovered};
 use rand_chacha::ChaCha8Rng;
 
@@ -56,6 +57,12 @@ pub trait Environment {
     fn spawn(&mut self, _name: &str, task: Box<dyn FnOnce() + Send>) -> io::Result<()> {
         task();
         Ok(())
+    }
+
+    /// Reads the clock whose times the member is told, to bound how long a round applies commands.
+    /// By default work takes no time, as suits a simulator.
+    fn now(&self) -> Option<Ticks> {
+        None
     }
 
     /// The wall clock.

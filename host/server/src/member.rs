@@ -251,6 +251,9 @@ impl<M: ThreadMachine> Member<M> {
             self.node.saved(outcome);
             self.node.limit_snapshot_delay(chores::full_disk::RETRY_INTERVAL);
         }
+        if self.node.storage().is_saving_large_snapshot() {
+            self.node.report_snapshot_progress();
+        }
         Ok(())
     }
 
@@ -396,6 +399,7 @@ impl<M: ThreadMachine> Member<M> {
         if let Some(leaving) = &mut self.leaving {
             leaving.begin(&mut self.node, self.now);
         }
+        self.node.pause_applying(false);
         self.poll_output(out)?;
         // Other nodes wait for these datagrams, so they go before logging and chores.
         out.flush();
@@ -420,6 +424,9 @@ impl<M: ThreadMachine> Member<M> {
     pub fn deadline(&self) -> Option<Ticks> {
         if self.is_starting() {
             return Some(self.chores_due);
+        }
+        if self.has_backlog() {
+            return Some(self.now);
         }
         let node = self.node.next_timeout().map(|timeout| self.now.plus(timeout));
         let leaving = self.leaving.as_ref().and_then(Leaving::deadline);

@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use coracle::{
-    Buffers, Client, ClientOptions, ClusterId, Node, Platform, Server, Slot, Source, StateMachine,
-    Ticks,
+    Buffers, Client, ClientOptions, ClusterId, Node, NodeId, Options, Platform, Raft, Server, Slot,
+    Source, StateMachine, Ticks,
 };
-use coracle_disk::Recovered;
+use coracle_disk::{RaftError, Recovered};
 use getrandom::SysRng;
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
@@ -34,6 +34,8 @@ impl<M: StateMachine> Platform for Host<M> {
 /// The log of a member on a host.
 pub type Memory = Buffers<Box<[u8]>, Box<[Slot]>>;
 
+pub type HostRaft = Raft<Memory, ChaCha8Rng, FastChecksum, MAX_NODES>;
+
 /// A member on a host, without its socket and its clock.
 pub type HostNode<M> =
     Node<Host<M>, MAX_NODES, { MAX_SESSIONS as usize }, { MAX_PENDING as usize }>;
@@ -47,9 +49,37 @@ pub trait ThreadMachine: StateMachine<Response: Send> + Send + 'static {}
 
 impl<M: StateMachine<Response: Send> + Send + 'static> ThreadMachine for M {}
 
-/// Restores the directory's snapshot, if there is one. Returns whether the state machine has read
-/// all of it.
+/// Creates the protocol state of a directory. A long log is left to [`restore_stored`].
+pub fn stored_raft(
+    storage: &HostStorage,
+    recovered: &Recovered,
+    (options, others): (&Options, &[NodeId]),
+    (memory, random): (Memory, ChaCha8Rng),
+) -> Result<HostRaft, RaftError> {
+    let parts = (memory, random, FastChecksum);
+    if storage.needs_replay() {
+        recovered.empty_raft(options, others, parts)
+    } else {
+        recovered.raft(options, others, parts)
+    }
+}
+
+/// Restores the directory's snapshot, if there is one, and replays a long log. Returns whether the
+/// state machine has read all of the snapshot.
 pub fn restore_stored<M: StateMachine>(
+    node: &mut HostNode<M>,
+    recovered: &Recovered,
+) -> io::Result<bool> {
+    let is_all_read = restore_snapshot(node, recovered)?;
+    if node.storage().needs_replay() {
+        recovered
+            .replay(node)
+            .map_err(|error| io::Error::other(format!("not started: {error}")))?;
+    }
+    Ok(is_all_read)
+}
+
+fn restore_snapshot<M: StateMachine>(
     node: &mut HostNode<M>,
     recovered: &Recovered,
 ) -> io::Result<bool> {

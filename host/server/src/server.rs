@@ -250,7 +250,7 @@ impl<M: ThreadMachine> Server<M> {
         self
     }
 
-    /// Sets how many snapshot datagrams may be sent per heartbeat.
+    /// Caps the snapshot datagrams per heartbeat. By default only congestion control limits them.
     pub const fn snapshot_chunks(mut self, count: u16) -> Self {
         self.settings.snapshot_chunks = count;
         self

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use coracle::{
     Address, Buffers, EntryId, Epoch, HardState, Lease, LongLimits, MIN_LOG_SLOTS, Memory as _,
-    Node, NodeId, Options, Raft, SetupError, Slot, StateMachine, TableLimits, Ticks, Timing,
+    Node, NodeId, Options, SetupError, Slot, StateMachine, TableLimits, Ticks, Timing,
 };
 use coracle_disk::{Ballot, Identity, RaftError, Recovered};
 use log::{info, warn};
@@ -16,17 +16,14 @@ use rand_core::SeedableRng;
 
 use crate::address::roster::Roster;
 use crate::address::{Own, encode, known_servers};
-use crate::datagram::seal::FastChecksum;
 use crate::environment::{Environment, Network};
 use crate::guards::fault::Fault;
 use crate::guards::name::Name;
 use crate::guards::verifier::Verifier;
 use crate::keys::keyring::Keyring;
-use crate::limits::{COMMAND_BYTES, DATAGRAM_BYTES, MAX_NODES, MAX_PENDING, RESPONSE_BYTES};
-use crate::platform::{CLUSTER, HostNode, Memory, restore_stored};
+use crate::limits::{COMMAND_BYTES, DATAGRAM_BYTES, MAX_PENDING, RESPONSE_BYTES};
+use crate::platform::{CLUSTER, HostNode, HostRaft, Memory, restore_stored, stored_raft};
 use crate::storage::{self, HostStorage};
-
-type HostRaft = Raft<Memory, ChaCha8Rng, FastChecksum, MAX_NODES>;
 
 /// A member's options, except for its identity, socket and state machine.
 #[derive(Clone, Debug)]
@@ -98,7 +95,8 @@ impl Default for Settings {
             // Twice as much could overflow a follower's socket under Linux's default limits.
             window_bytes: 128 << 10,
             command_bytes: COMMAND_BYTES,
-            snapshot_chunks: 256,
+            // No cap: congestion control finds the rate.
+            snapshot_chunks: u16::MAX,
             tables: TableLimits { sessions: 1024, pending: usize::from(MAX_PENDING) },
             snapshot_bytes: usize::try_from(64_u64 << 30).unwrap_or(usize::MAX),
             data_dir: None,
@@ -147,8 +145,9 @@ impl Settings {
         let settings = Self::default();
         let options = settings.options(&Roster::of_ports(1, &[]), None);
         let (memory, random) = (memory(64 << 10, 256), ChaCha8Rng::seed_from_u64(0));
-        let raft = raft(&options, &[], memory, random, &Recovered::default())?;
-        Ok(settings.assemble(raft, HostStorage::memory(0), machine))
+        let storage = HostStorage::memory(0);
+        let raft = raft(&storage, &Recovered::default(), (&options, &[]), (memory, random))?;
+        Ok(settings.assemble(raft, storage, machine))
     }
 
     /// Creates the node, blank or from its directory. Others reach it at `own`.
@@ -168,7 +167,7 @@ impl Settings {
             (Identity::new(CLUSTER, roster.id), ChaCha8Rng::from_rng(random));
         if self.is_witness {
             let (storage, ballot) = environment.open_witness(self.data_dir.as_deref(), identity)?;
-            let raft = self.witness(roster, &options, ballot, random)?;
+            let raft = self.witness(roster, &options, (&storage, ballot), random)?;
             return Ok(self.assemble(raft, storage, machine));
         }
         let (storage, recovered) = match &self.data_dir {
@@ -178,14 +177,17 @@ impl Settings {
         let others: Vec<NodeId> = roster.others.iter().map(|peer| peer.id).collect();
         let memory = memory(self.log_bytes, self.log_entries);
         self.tell(roster.id, recovered.hard.as_ref());
-        let raft = raft(&options, &others, memory, random, &recovered)?;
+        let raft = raft(&storage, &recovered, (&options, &others), (memory, random))?;
         let mut node = self.assemble(raft, storage, machine);
         node.need_copies(self.least_copies);
         node.storage_mut().verify_with(self.verifier.clone().filter(|_| !self.trusts_snapshots));
         if self.never_leads {
             node.never_lead();
         }
-        restore(&mut node, &recovered)?;
+        restore(&mut node, &recovered).map_err(|error| self.stop.explain(error))?;
+        if node.storage().needs_replay() {
+            node.storage_mut().allow_long_log(self.log_bytes);
+        }
         node.allow_founding();
         Ok(node)
     }
@@ -211,7 +213,7 @@ impl Settings {
         &self,
         roster: &Roster,
         options: &Options,
-        ballot: Option<Ballot>,
+        (storage, ballot): (&HostStorage, Option<Ballot>),
         random: ChaCha8Rng,
     ) -> io::Result<HostRaft> {
         self.tell(roster.id, ballot.as_ref().map(|ballot| &ballot.hard));
@@ -225,7 +227,7 @@ impl Settings {
         let others: Vec<NodeId> = roster.others.iter().map(|peer| peer.id).collect();
         let memory = memory(self.log_bytes, self.log_entries);
         let stored = Recovered { hard: ballot.map(|ballot| ballot.hard), ..Recovered::default() };
-        let mut raft = raft(options, &others, memory, random, &stored)?;
+        let mut raft = raft(storage, &stored, (options, &others), (memory, random))?;
         raft.be_witness(ballot.map_or_else(EntryId::default, |ballot| ballot.seen));
         Ok(raft)
     }
@@ -307,14 +309,13 @@ fn restore<M: StateMachine>(node: &mut HostNode<M>, recovered: &Recovered) -> io
 
 /// Creates the protocol state, blank or recovered.
 pub fn raft(
-    options: &Options,
-    others: &[NodeId],
-    memory: Memory,
-    random: ChaCha8Rng,
+    storage: &HostStorage,
     recovered: &Recovered,
+    (options, others): (&Options, &[NodeId]),
+    (memory, random): (Memory, ChaCha8Rng),
 ) -> io::Result<HostRaft> {
     let size = (memory.bytes().len(), memory.slots().len());
-    let raft = recovered.raft(options, others, (memory, random, FastChecksum));
+    let raft = stored_raft(storage, recovered, (options, others), (memory, random));
     raft.map_err(|error| match error {
         RaftError::Setup(error @ SetupError::LogShrunk) => {
             let (bytes, entries) = storage::log_needed(recovered, size);

@@ -176,8 +176,8 @@ impl HostStorage {
         }
         if recovered.summary.torn > 0 {
             warn!(
-                "{}: cut {} bytes off the log behind index {}. They are no whole record, and nothing says \
-                 that they were confirmed. That is normal after a crash; otherwise check the disk",
+                "{}: cut {} bytes off the log after index {}: an incomplete record that was never \
+                 confirmed. That is normal after a crash; otherwise check the disk",
                 path.display(),
                 recovered.summary.torn,
                 recovered.last.index
@@ -284,6 +284,31 @@ impl HostStorage {
     /// Whether the disk has no space for a command, as opposed to being slow to allocate it.
     pub(crate) fn is_log_full(&self) -> bool {
         matches!(self, Self::Disk(timed) if timed.is_log_full())
+    }
+
+    /// See [`Disk::allow_long_log`].
+    pub(crate) fn allow_long_log(&mut self, log_bytes: usize) {
+        if let Self::Disk(timed) = self {
+            timed.disk.allow_long_log(log_bytes as u64);
+        }
+    }
+
+    /// Whether the directory [had a long log](Disk::needs_replay) when it was opened.
+    #[must_use]
+    pub const fn needs_replay(&self) -> bool {
+        matches!(self, Self::Disk(timed) if timed.disk.needs_replay())
+    }
+
+    /// Whether the directory's snapshot is larger than this, and a long log is not allowed yet.
+    pub(crate) const fn awaits_long_log(&self, bytes: usize) -> bool {
+        let Self::Disk(timed) = self else { return false };
+        !timed.disk.allows_long_log() && timed.disk.snapshot_bytes() > bytes as u64
+    }
+
+    /// Whether the snapshot of a long log is being written, and is not overdue.
+    #[inline]
+    pub(crate) fn is_saving_large_snapshot(&self) -> bool {
+        matches!(self, Self::Disk(timed) if timed.unsaved.is_advancing(timed.clock) && timed.disk.keeps_long_log())
     }
 
     /// The small files of a member with a directory.
@@ -455,6 +480,15 @@ impl Storage for HostStorage {
             Self::Memory(_) | Self::Background(_) | Self::Witness(_) => true,
             Self::Disk(timed) => timed.disk.is_out_of_space(),
         }
+    }
+
+    #[inline]
+    fn keeps_long_log(&self) -> bool {
+        matches!(self, Self::Disk(timed) if timed.disk.keeps_long_log())
+    }
+
+    fn wants_snapshot(&self) -> bool {
+        matches!(self, Self::Disk(timed) if timed.disk.wants_snapshot())
     }
 
     fn unwritten_for(&self) -> Ticks {

@@ -13,12 +13,11 @@ use coracle::{
 };
 use coracle_disk::{Identity, RaftError, ReadOnly, Recovered, StartError, walk};
 
-use crate::datagram::seal::FastChecksum;
 use crate::datagram::traffic::Traffic;
 use crate::failure::Failure;
 use crate::failure::refusals::found_error;
 use crate::limits::DATAGRAM_BYTES;
-use crate::platform::{HostNode, random, restore_stored};
+use crate::platform::{HostNode, random, restore_stored, stored_raft};
 use crate::settings::{Settings, memory};
 use crate::storage::{HostStorage, log_needed, members, stated_log};
 use owner::Owner;
@@ -138,7 +137,7 @@ pub fn survivor<M: StateMachine>(
     check_entries(path, &recovered, &machine)?;
     let options = options(identity, address);
     let start = |(bytes, entries)| -> io::Result<_> {
-        Ok(recovered.raft(&options, &[], (memory(bytes, entries), random()?, FastChecksum)))
+        Ok(stored_raft(&storage, &recovered, (&options, &[]), (memory(bytes, entries), random()?)))
     };
     let size = survivor_log(&recovered);
     let raft = match start(size)? {

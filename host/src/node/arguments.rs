@@ -219,7 +219,7 @@ impl NodeArguments {
         server: Server<M>,
         machine: impl Fn() -> M + Send + 'static,
     ) -> Server<M> {
-        let server = self.limits.apply(server, self.timing.profile);
+        let server = self.limits.apply(server);
         #[cfg(feature = "etcd")]
         let server = server.command_bytes(self.limits.command_bytes.max(self.etcd.command_bytes()));
         let server = self.witness.apply(server);

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use coracle::Ticks;
 use coracle_devices::network::Address;
 use coracle_devices::queue::Micros;
 use coracle_disk::{Ballot, DiskError, Identity, Options, Recovered, Stepper};
@@ -30,6 +31,7 @@ pub(crate) struct Host {
     pub ip: Rc<Cell<IpAddr>>,
     pub naming: Naming,
     pub log_bytes: usize,
+    pub has_slow_commands: bool,
 }
 
 impl Host {
@@ -82,6 +84,10 @@ impl Environment for Host {
         let (mut net, chore) = (self.net.lock(), Chore::Resolve(name.to_owned()));
         let delay = Micros(net.chance.between(500, 20_000));
         net.queue.put_in(delay, Event::Machine { place: self.place, life: self.life, chore });
+    }
+
+    fn now(&self) -> Option<Ticks> {
+        self.has_slow_commands.then_some(Ticks::NEVER)
     }
 
     fn date(&self) -> SystemTime {

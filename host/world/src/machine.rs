@@ -51,6 +51,8 @@ pub struct Spec {
     pub resets: bool,
     /// `--never-lead`.
     pub never_leads: bool,
+    /// Whether each command uses up a round's time for applying.
+    pub has_slow_commands: bool,
 }
 
 /// The state machine of a member.
@@ -181,6 +183,7 @@ impl Default for Spec {
             lease: None,
             resets: false,
             never_leads: false,
+            has_slow_commands: false,
         }
     }
 }
@@ -234,6 +237,7 @@ impl Machine {
             ip: Rc::clone(&self.ip),
             naming: self.spec.naming,
             log_bytes: self.spec.log.0,
+            has_slow_commands: self.spec.has_slow_commands,
         }
     }
 

@@ -251,12 +251,21 @@ pub(crate) fn recover(spec: &Spec, mut host: Host) -> io::Result<()> {
         vec![0; spec.log.0].into_boxed_slice(),
         vec![Slot::ZERO; spec.log.1].into_boxed_slice(),
     );
-    let raft = stored.raft(&options, &[], (log, random, FastChecksum)).map_err(io::Error::other)?;
+    let (parts, needs_replay) = ((log, random, FastChecksum), storage.needs_replay());
+    let raft = if needs_replay {
+        stored.empty_raft(&options, &[], parts)
+    } else {
+        stored.raft(&options, &[], parts)
+    };
+    let raft = raft.map_err(io::Error::other)?;
     let store = Store::new(Number::default(), spec.capacity);
     let mut node: Box<HostNode<Store>> = Box::new(Node::new(raft, storage, store));
     if let (HostStorage::Disk(disk), Some(kept)) = (node.storage(), &stored.snapshot) {
         let mut contents = disk.contents(kept).map_err(io::Error::other)?;
         node.restore(&mut contents).map_err(|error| io::Error::other(format!("{error:?}")))?;
+    }
+    if needs_replay {
+        stored.replay(&mut node).map_err(io::Error::other)?;
     }
     node.found_alone().map(drop).map_err(|error| io::Error::other(error.to_string()))
 }

@@ -94,6 +94,8 @@ pub enum Dimension {
     Reluctance,
     /// Clients set keys to long values, some of them twice in one transaction, and list and watch them.
     Ledger,
+    /// Members apply one command per round, as they do when commands are slow.
+    SlowCommands,
 }
 
 /// Dimensions that all runs have, and those that none has. The seed decides the rest.
@@ -127,7 +129,8 @@ impl Dimension {
             Self::Profiles | Self::SlowDisks | Self::Upgrades | Self::Recoveries => 150,
             Self::Takeovers | Self::Roles | Self::Disasters | Self::Backups => 250,
             Self::SlowStarts | Self::Outgrowth | Self::Reluctance | Self::Ledger => 250,
-            Self::LargeStores | Self::LongElections | Self::Retuning => 50,
+            Self::SlowCommands | Self::LargeStores => 200,
+            Self::LongElections | Self::Retuning => 50,
         }
     }
 }
@@ -193,6 +196,7 @@ impl Plan {
             } else {
                 Capacity { keys: 256, bytes: 48 << 10 }
             },
+            has_slow_commands: has(Dimension::SlowCommands),
             resets: chance.coin() && !has_disk,
             ..usual
         };

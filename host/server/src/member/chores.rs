@@ -4,6 +4,7 @@ pub mod beacon;
 pub mod founder;
 pub mod full_disk;
 pub mod joining;
+pub mod long_log;
 pub mod moving;
 pub mod other_cluster;
 pub mod promise;
@@ -28,6 +29,7 @@ use beacon::Beacons;
 use founder::Founder;
 use full_disk::FullDisk;
 use joining::Joining;
+use long_log::LongLog;
 use moving::{Moving, hello};
 use other_cluster::OtherCluster;
 use promise::Promise;
@@ -45,6 +47,7 @@ pub struct Chores {
     beacons: Beacons,
     fitting: Fitting,
     full_disk: FullDisk,
+    long_log: LongLog,
     removal: Removal,
     witnesses: Witnesses,
 }
@@ -67,6 +70,7 @@ impl Chores {
             beacons: Beacons::new(settings),
             fitting: Fitting::new(settings.tables, inquiries.clone()),
             full_disk: FullDisk::new(settings.timing, inquiries.clone()),
+            long_log: LongLog::new(settings.log_bytes, inquiries.clone()),
             removal: Removal::new(settings, roster.listen, inquiries.clone()),
         }
     }
@@ -101,6 +105,7 @@ impl<M: ThreadMachine> Member<M> {
         chores.moving.update(node, leader, contacts, network, now);
         chores.full_disk.update(node, contacts, now);
         chores.fitting.update(node, contacts, now);
+        chores.long_log.update(node, contacts, now);
         chores.witnesses.update(node, contacts, now);
         chores.promise.update(node, now);
         let other = chores.other_cluster.take_sender();

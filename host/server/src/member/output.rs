@@ -2,7 +2,7 @@
 
 use std::io;
 
-use coracle::{Destination, Epoch, Event, Index, RoleName, Storage};
+use coracle::{Destination, Epoch, Event, Index, RoleName, Storage, Ticks};
 use log::{info, warn};
 
 use super::Member;
@@ -85,12 +85,26 @@ impl<M: ThreadMachine> Member<M> {
                     if let Some(comparison) = &mut self.guards.comparison {
                         comparison.on_applied(&self.node, &mut *self.environment);
                     }
+                    if self.has_backlog() && self.is_turn_over() {
+                        self.node.pause_applying(true);
+                    }
                 }
                 Some(Event::LeftEpoch { epoch }) => self.on_left(epoch),
                 Some(Event::Restored { last }) => self.on_restored(last.index),
                 None => return Ok(()),
             }
         }
+    }
+
+    /// Whether committed commands wait to be applied.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.node.raft().applied() < self.node.raft().commit()
+    }
+
+    /// Whether this round has lasted so long that heartbeats and votes must get their turn.
+    fn is_turn_over(&self) -> bool {
+        let budget = Ticks(self.settings.timing.heartbeat.0 / 5).min(LONGEST_TURN);
+        self.environment.now().is_some_and(|now| now.since(self.now) >= budget)
     }
 
     #[cold]
@@ -141,3 +155,5 @@ impl<M: ThreadMachine> Member<M> {
 
 /// How often the program's commands are polled in one round, so that long ones starve no timer.
 const MOST_PASSES: usize = 8;
+/// The budget for applying commands in one round, unless a fifth of a heartbeat is less.
+const LONGEST_TURN: Ticks = Ticks(10_000);

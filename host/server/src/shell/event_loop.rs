@@ -28,7 +28,7 @@ pub struct EventLoop {
     unsent: Unsent,
     timer: Timer,
     waker: Waker,
-    clock: Clock,
+    pub clock: Clock,
     /// Whether the socket may hold datagrams. Its events are edge-triggered.
     readable: bool,
     /// Injects faults between the loop and its socket.

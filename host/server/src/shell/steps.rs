@@ -41,8 +41,7 @@ impl<M: ThreadMachine> Steps<M> {
         member: impl FnOnce(System<M>) -> io::Result<Member<M>>,
     ) -> io::Result<Self> {
         let inbox = Inbox::new(event_loop.waker());
-        let system =
-            System::new(inbox.sender.clone(), event_loop.waker(), event_loop.traffic.clone());
+        let system = System::new(inbox.sender.clone(), &event_loop);
         let mut steps = Self {
             member: member(system)?,
             event_loop,

@@ -8,7 +8,7 @@ use std::task::Waker;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use coracle::NodeId;
+use coracle::{NodeId, Ticks};
 use coracle_disk::{Ballot, DiskError, Identity, Recovered};
 use log::warn;
 use rand_chacha::ChaCha8Rng;
@@ -19,6 +19,8 @@ use crate::datagram::traffic::Traffic;
 use crate::environment::{Environment, Network};
 use crate::handle::request::Request;
 use crate::platform::ThreadMachine;
+use crate::shell::clock::Clock;
+use crate::shell::event_loop::EventLoop;
 use crate::storage::{HostStorage, STAGING};
 
 /// The environment of a member that [`Steps`](crate::Steps) drives.
@@ -26,11 +28,13 @@ pub struct System<M: ThreadMachine> {
     requests: Sender<Request<M>>,
     waker: Waker,
     traffic: Traffic,
+    clock: Clock,
 }
 
 impl<M: ThreadMachine> System<M> {
-    pub const fn new(requests: Sender<Request<M>>, waker: Waker, traffic: Traffic) -> Self {
-        Self { requests, waker, traffic }
+    pub fn new(requests: Sender<Request<M>>, event_loop: &EventLoop) -> Self {
+        let (waker, traffic) = (event_loop.waker(), event_loop.traffic.clone());
+        Self { requests, waker, traffic, clock: event_loop.clock }
     }
 
     fn wake(&self) -> impl Fn() + Send + Sync + use<M> {
@@ -64,6 +68,10 @@ impl<M: ThreadMachine> Environment for System<M> {
 
     fn spawn(&mut self, name: &str, task: Box<dyn FnOnce() + Send>) -> io::Result<()> {
         thread::Builder::new().name(name.to_owned()).spawn(task).map(drop)
+    }
+
+    fn now(&self) -> Option<Ticks> {
+        Some(self.clock.now())
     }
 
     fn date(&self) -> SystemTime {

@@ -45,6 +45,12 @@ impl Unsaved {
         self.refused_after.is_some()
     }
 
+    /// Whether a snapshot is pending, and not overdue.
+    #[inline]
+    pub fn is_advancing(&self, clock: Clock) -> bool {
+        self.submitted.is_some() && self.overdue_for(clock) == Ticks(0)
+    }
+
     /// For how long the snapshot has been overdue.
     pub fn overdue_for(&self, clock: Clock) -> Ticks {
         clock.since(self.submitted.map(|submitted| match self.refused_after {

@@ -7,6 +7,7 @@ mod earlier;
 mod handles;
 mod leadership;
 mod names;
+mod slow;
 mod snapshots;
 mod upgrades;
 

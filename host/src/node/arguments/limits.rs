@@ -9,7 +9,6 @@ use coracle_server::limits::{MAX_COMMAND_BYTES, MAX_PENDING, MAX_SESSIONS};
 use coracle_server::{Server, ThreadMachine};
 
 use crate::sizes::{LogArguments, STORE_KEYS, parse_buffer_size, parse_size};
-use crate::timing::Profile;
 
 /// Capacity options.
 #[derive(Args, Clone, Debug)]
@@ -23,7 +22,7 @@ pub struct LimitArguments {
     /// Maximum size of a command or an answer, up to 64MiB. For commands the leader's setting applies
     #[arg(long, value_name = "BYTES", default_value = "1088KiB", value_parser = parse_command_size)]
     pub command_bytes: usize,
-    /// Maximum snapshot datagrams per heartbeat [default: 256; 1280 for wan, 2560 for quiet]
+    /// Maximum snapshot datagrams per heartbeat [default: as many as the network carries]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     snapshot_chunks: Option<u16>,
     /// Maximum client sessions; the least recently used one is evicted. The leader's setting
@@ -71,13 +70,13 @@ pub struct LimitArguments {
 }
 
 impl LimitArguments {
-    /// Applies these options, with defaults from the profile.
-    pub fn apply<M: ThreadMachine>(&self, server: Server<M>, profile: Profile) -> Server<M> {
+    /// Applies these options.
+    pub fn apply<M: ThreadMachine>(&self, server: Server<M>) -> Server<M> {
         let server = server
             .log(self.log.log_bytes, self.log.log_entries)
             .window(self.window)
             .command_bytes(self.command_bytes)
-            .snapshot_chunks(self.snapshot_chunks.unwrap_or(profile.snapshot_chunks()))
+            .snapshot_chunks(self.snapshot_chunks.unwrap_or(u16::MAX))
             .tables(self.tables());
         match self.clock_drift.filter(|_| self.lease) {
             Some(Drift(drift_permille)) => server.lease(Lease { drift_permille }),

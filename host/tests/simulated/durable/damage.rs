@@ -70,7 +70,7 @@ fn a_node_starts_with_a_record_that_a_crash_cut_short() {
         log.write_at(&[0xa5; 100], used.next_multiple_of(8) as u64).unwrap();
     }
     nodes.start_all();
-    (0..3).for_each(|place| nodes[place].expect_error("cut 100 bytes off the log behind index"));
+    (0..3).for_each(|place| nodes[place].expect_error("cut 100 bytes off the log after index"));
     nodes.done(&["add", "1"]);
     nodes.settle();
     nodes.kill_all();

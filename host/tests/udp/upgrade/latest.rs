@@ -1,5 +1,8 @@
 //! Clusters with nodes of the latest release.
 
+use std::collections::BTreeMap;
+use std::fs;
+
 use super::*;
 
 #[test]
@@ -62,6 +65,66 @@ fn leases_and_long_transactions_work_in_every_mix_and_after_a_rollback() {
     assert_eq!(trio.done(&["list", "leased/"]).matches("leased/").count(), 6);
     trio.done(&["lease", "revoke", &lease]);
     assert!(!trio.client(&["list", "leased/"]).output.contains("leased/0"));
+}
+
+/// The store is twice the log, and is rewritten until the log on disk has had two new segments.
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade"]
+fn a_large_store_can_be_rolled_back_until_the_last_server_is_upgraded() {
+    let earlier = program_of(RELEASE);
+    let mut trio =
+        Cluster::of(3).durable().no_console().with(&["--log-bytes", "1MiB", "--log", "info"]);
+    let rewrite = |trio: &Cluster, round: u8| {
+        for part in (0..4).cycle().take(20) {
+            let mut writer = Process::start(&[
+                "client",
+                "--timeout",
+                "60s",
+                "--servers",
+                &trio.servers(),
+                "txn",
+            ]);
+            for key in 0..10 {
+                writer.send(&format!("set {part}/{key} {}", round.to_string().repeat(50_000)));
+            }
+            writer.end_input();
+            assert!(writer.status().success(), "{}", writer.errors());
+        }
+    };
+    let restart = |trio: &mut Cluster, place: usize, program: &str| {
+        trio[place].kill();
+        trio.start_as(place, program);
+        trio.until(place, "ready", |status| status["condition"] == "ready");
+    };
+    (0..2).for_each(|place| trio.start(place));
+    trio.start_as(2, &earlier);
+    rewrite(&trio, 1);
+    restart(&mut trio, 0, &earlier);
+    for place in [0, 2] {
+        restart(&mut trio, place, CORACLE);
+    }
+    trio[0].expect_error("takes snapshots in proportion to its state");
+    rewrite(&trio, 2);
+
+    trio[0].kill();
+    let files = || -> BTreeMap<_, _> {
+        let paths = fs::read_dir(trio.data(0)).unwrap().map(|entry| entry.unwrap().path());
+        paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
+    };
+    let before = files();
+    let mut refusing = Process::start_program(&earlier, &trio.arguments(0));
+    assert!(!refusing.status().success());
+    assert!(refusing.errors().contains("it has the format 2"), "{}", refusing.errors());
+    assert!(files() == before, "the earlier version has changed the directory");
+    trio.kill_all();
+    trio.start_all();
+    assert!(trio.done(&["get", "3/9"]).contains("2222"));
+
+    // The way back is an empty directory.
+    trio[0].kill();
+    fs::remove_dir_all(trio.data(0)).unwrap();
+    trio.start_as(0, &earlier);
+    trio.until(0, "ready", |status| status["condition"] == "ready");
 }
 
 const RELEASE: &str = "2879136d";

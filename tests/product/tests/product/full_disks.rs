@@ -97,7 +97,10 @@ fn a_membership_change_does_not_keep_a_leader_without_room_from_handing_over() {
 fn where_no_member_has_room_the_leader_stays_reads_go_on_and_nothing_is_lost() {
     Sim::test(|sim| {
         trio(sim);
-        (1..=3).for_each(|id| sim.limit_disk(id, Some(300_000)));
+        // If the followers filled up first, the last command would be accepted, with an unknown outcome.
+        let first = until_leader(sim);
+        (1..=3)
+            .for_each(|id| sim.limit_disk(id, Some(if id == first { 297_000 } else { 300_000 })));
         let mut client = sim.client(&[1, 2, 3]);
         let (count, error) = fill(&mut client);
         assert!(error.contains("out of room"), "{error}");

@@ -11,6 +11,7 @@ mod joining;
 mod late_requests;
 mod leases;
 mod leaving;
+mod long_log;
 mod network;
 mod other_cluster;
 mod recovery;

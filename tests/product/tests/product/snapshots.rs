@@ -9,19 +9,41 @@ use crate::{SECOND, status, until_leader, until_logged, until_settled};
 #[test]
 fn a_snapshot_arrives_though_every_fifth_datagram_is_lost_each_way() {
     Sim::test(|sim| {
-        let (sent, taken) = transfer(sim, Some(64), 200);
+        let (sent, taken) = transfer(sim, 64, 200);
         assert!(sent * 100 > taken * 115, "{sent} chunks were sent for {taken}: nothing was lost");
     });
 }
 
 #[test]
 fn no_more_chunks_are_sent_per_heartbeat_than_the_option_allows() {
-    Sim::test(|sim| _ = transfer(sim, Some(16), 0));
+    Sim::test(|sim| _ = transfer(sim, 16, 0));
 }
 
 #[test]
-fn by_default_megabytes_arrive_at_256_chunks_per_heartbeat() {
-    Sim::test(|sim| _ = transfer(sim, None, 0));
+fn megabytes_arrive_at_256_chunks_per_heartbeat() {
+    Sim::test(|sim| _ = transfer(sim, 256, 0));
+}
+
+#[test]
+fn by_default_only_the_network_limits_a_transfer() {
+    Sim::test(|sim| {
+        let spec =
+            Spec { has_disk: false, log: (512 << 10, 4096), window: 128 << 10, ..Spec::default() };
+        sim.cluster(3, &spec);
+        let mut client = sim.client(&[1, 2, 3]);
+        for key in 0..5000 {
+            client.change(&coracle_store::Change::new().set(key.to_string(), [b'v'; 900])).unwrap();
+        }
+        let leader = until_leader(sim);
+        add_learner(sim, spec);
+        sim.until("the transfer has begun", || status(sim, 4).counters.chunks_taken > 0);
+        let before = status(sim, leader).counters;
+        sim.until("it is installed", || status(sim, 4).counters.snapshots_installed > 0);
+        let after = status(sim, leader).counters;
+        let (chunks, beats) =
+            (after.chunks_sent - before.chunks_sent, after.heartbeats - before.heartbeats);
+        assert!(chunks > 512 * (beats + 1), "{chunks} chunks in {beats} heartbeats");
+    });
 }
 
 #[test]
@@ -65,14 +87,14 @@ fn add_learner(sim: &Sim, spec: Spec) {
 }
 
 /// Sends a learner the state, and returns how many chunks were sent and taken.
-fn transfer(sim: &Sim, snapshot_chunks: Option<u16>, lost: u64) -> (u32, u32) {
-    let (chunks, keys) = snapshot_chunks.map_or((256, 5000), |chunks| (chunks, 1600));
+fn transfer(sim: &Sim, chunks: u16, lost: u64) -> (u32, u32) {
+    let keys = if chunks < 256 { 1600 } else { 5000 };
     let usual = Spec::default();
     // An election would end the counts.
     let timing =
         Timing { election_min: Ticks(20_000_000), election_max: Ticks(30_000_000), ..usual.timing };
     let log = (512 << 10, 4096);
-    let spec = Spec { has_disk: false, timing, log, snapshot_chunks, ..usual };
+    let spec = Spec { has_disk: false, timing, log, snapshot_chunks: Some(chunks), ..usual };
     sim.cluster(3, &spec);
     let mut client = sim.client(&[1, 2, 3]);
     for key in 0..keys {
