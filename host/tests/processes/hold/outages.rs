@@ -143,7 +143,7 @@ fn locks_are_taken_although_other_keys_fill_the_store() {
     let (trio, folder) = (Cluster::trio(&["--store-keys", "40"]), Folder::new("hold-full"));
     let refused = (0..=40).map(|key| trio.client(&["set", &format!("k{key}"), "v"]));
     let refused = refused.into_iter().find(|it| it.code != Some(0)).expect("a full store");
-    assert!(refused.errors.contains("no room"), "{refused:?}");
+    assert!(refused.errors.contains("key limit"), "{refused:?}");
     let mut holder = hold(&trio.servers(), &folder, &["a", "--", "sh", "-c", "echo up; read line"]);
     holder.expect("up");
     let mut standby = hold(&trio.servers(), &folder, &["a", "--", "echo", "next"]);
