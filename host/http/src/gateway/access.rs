@@ -3,7 +3,7 @@
 use std::io::{self, Error, ErrorKind};
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::body::Body;
 use axum::http::uri::Authority;
@@ -32,7 +32,14 @@ pub struct Access {
 enum Source {
     Open,
     File(Arc<Watched<Vec<Token>>>),
-    Keys(Keyring),
+    Keys(Derived),
+}
+
+/// The tokens of a keyring, which are derived again only when its keys change.
+struct Derived {
+    keys: Keyring,
+    /// The keyring's version, and its tokens.
+    last: Mutex<Option<(u32, Arc<Vec<Token>>)>>,
 }
 
 type Token = (Role, String);
@@ -61,7 +68,9 @@ impl Access {
                 };
                 Source::File(Arc::new(Watched::open(std::slice::from_ref(path), read)?))
             }
-            Tokens::Keys(keys) => Source::Keys(keys.clone()),
+            Tokens::Keys(keys) => {
+                Source::Keys(Derived { keys: keys.clone(), last: Mutex::new(None) })
+            }
         };
         let takes_certificates = settings.client_authorities.is_some();
         Ok(Self { tokens, is_local, hosts: settings.hosts.clone(), takes_certificates })
@@ -176,23 +185,34 @@ impl Access {
     /// The highest role of this token, if it is valid.
     fn role(&self, given: &str) -> Option<Role> {
         // Every token is compared, in constant time.
-        let tokens = self.tokens().into_iter();
-        let known = tokens.filter(|(_, token)| token.as_bytes().ct_eq(given.as_bytes()).into());
-        known.map(|(role, _)| role).max()
+        let tokens = self.tokens();
+        let known =
+            tokens.iter().filter(|(_, token)| token.as_bytes().ct_eq(given.as_bytes()).into());
+        known.map(|(role, _)| *role).max()
     }
 
-    fn tokens(&self) -> Vec<Token> {
+    fn tokens(&self) -> Arc<Vec<Token>> {
         match &self.tokens {
-            Source::Open => Vec::new(),
-            Source::File(file) => file.value().to_vec(),
-            Source::Keys(keys) => {
-                let keys = keys.keys();
-                let clients = keys.iter().filter_map(|key| Some((Role::Client, token(key)?)));
-                let operators =
-                    keys.iter().filter_map(|key| Some((Role::Operator, operator_token(key)?)));
-                clients.chain(operators).collect()
-            }
+            Source::Open => Arc::default(),
+            Source::File(file) => file.value(),
+            Source::Keys(derived) => derived.tokens(),
         }
+    }
+}
+
+impl Derived {
+    fn tokens(&self) -> Arc<Vec<Token>> {
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let version = self.keys.version();
+        last.take_if(|(seen, _)| *seen != version);
+        let (_, tokens) = last.get_or_insert_with(|| {
+            let keys = self.keys.keys();
+            let clients = keys.iter().filter_map(|key| Some((Role::Client, token(key)?)));
+            let operators =
+                keys.iter().filter_map(|key| Some((Role::Operator, operator_token(key)?)));
+            (version, Arc::new(clients.chain(operators).collect()))
+        });
+        Arc::clone(tokens)
     }
 }
 
@@ -213,7 +233,6 @@ pub fn operator_token(key: &Key) -> Option<String> {
 
 fn derive(secret: [u8; 32]) -> String {
     let token: [u8; 32] = hchacha::<R20>(&secret.into(), &(*b"coracle http key").into()).into();
-    // This runs for every request, so it avoids formatting each byte.
     let digits = token.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
     digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }

@@ -101,7 +101,10 @@ impl Keyring {
         Ok(())
     }
 
-    pub(crate) fn version(&self) -> u32 {
+    /// How often the keys have been replaced. Read it before [`keys`](Self::keys) to cache what is
+    /// derived from them.
+    #[must_use]
+    pub fn version(&self) -> u32 {
         self.0.version.load(Ordering::Acquire)
     }
 
