@@ -10,8 +10,8 @@ use clap::Args;
 use coracle_store::{Backup, BackupError, Client, StoreError};
 use tempfile::NamedTempFile;
 
-use crate::client::progress;
 use crate::print::{complain, failed, give_done};
+use crate::progress::{self, Meter};
 use crate::servers::{ServersArguments, limit};
 use crate::timing::Span;
 use crate::{files, key};
@@ -114,8 +114,11 @@ impl Destination {
             Self::Stream(stream) => (&mut &*stream).write_all(bytes),
             Self::File(path) => {
                 let mut temporary = temporary_beside(path)?;
-                temporary.as_file_mut().write_all(bytes)?;
-                temporary.as_file().sync_all()?;
+                let (file, meter) = (temporary.as_file_mut(), Meter::new(bytes.len() as u64));
+                meter.during("saving the backup", || {
+                    meter.write(bytes, &mut *file)?;
+                    file.sync_all()
+                })?;
                 keep_other_epoch(path, backup)?;
                 temporary.persist(path)?;
                 File::open(parent(path))?.sync_all()
@@ -139,7 +142,12 @@ fn follow_links(path: &Path) -> io::Result<PathBuf> {
 /// Renames the backup at `path` if it is, or may be, of another epoch than the new one. A cluster that
 /// has formed anew may have lost what that file holds.
 fn keep_other_epoch(path: &Path, new: &Backup) -> io::Result<()> {
-    let suffix = match File::open(path).map_err(BackupError::Io).and_then(Backup::read) {
+    let open = || File::open(path).map_err(BackupError::Io);
+    // The usual case needs no second backup in memory.
+    if open().and_then(Backup::peek_epoch).is_ok_and(|epoch| epoch == new.epoch()) {
+        return Ok(());
+    }
+    let suffix = match open().and_then(Backup::read) {
         Ok(old) if old.epoch() != new.epoch() => old.epoch().to_string(),
         Err(BackupError::Io(error)) if error.kind() != io::ErrorKind::NotFound => {
             "unread".to_owned()

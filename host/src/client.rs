@@ -5,7 +5,6 @@ mod error;
 mod lease;
 mod list;
 mod outcome;
-pub mod progress;
 mod request;
 mod transaction;
 mod watch;

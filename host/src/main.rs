@@ -36,6 +36,7 @@ mod machine;
 mod machines;
 mod manual;
 mod member;
+mod memory;
 mod node;
 #[cfg(target_os = "linux")]
 mod notify;
@@ -43,6 +44,7 @@ mod notify;
 mod os;
 mod ports;
 mod print;
+mod progress;
 mod prompt;
 mod recover;
 mod restore;

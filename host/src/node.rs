@@ -36,6 +36,7 @@ use crate::lines::{Line, in_utf8, read_line};
 #[cfg(feature = "http")]
 use crate::live;
 use crate::machine::machine;
+use crate::memory;
 #[cfg(target_os = "linux")]
 use crate::notify::Notifier;
 use crate::os::sync::mpsc::{
@@ -70,10 +71,12 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
         return run_alone(arguments, &mut steps, faults);
     }
     let (init, capacity) = (arguments.init.clone(), arguments.limits.capacity());
+    let memory = memory::available();
+    let store = move |init: &BigInt| machine(init, capacity).with_memory(memory.unwrap_or(0));
     let server = || {
         let again = init.clone();
         arguments
-            .apply(Server::new(machine(&init, capacity)), move || machine(&again, capacity))
+            .apply(Server::new(store(&init)), move || store(&again))
             .waiting(Watches::default())
             .describe(commands::describe_bytes)
             // Restoring them would triple the memory of a large store.
@@ -84,6 +87,7 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
     #[cfg(feature = "http")]
     let _gateway = opened.answer_http(arguments, Some(opened.steps.handle()))?;
     let Opened { mut steps, faults, roster, .. } = opened;
+    memory.iter().try_for_each(|memory| memory::watch(steps.handle(), *memory, capacity.bytes))?;
     #[cfg(feature = "etcd")]
     let _etcd = etcd::start(arguments, &steps, &roster, timing)?;
     if !arguments.is_durable() {

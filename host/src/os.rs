@@ -105,6 +105,11 @@ pub fn set_logger(logger: impl Log + 'static, level: LevelFilter) {
     log::set_max_level(level);
 }
 
+/// The directory that holds `proc` and `sys`.
+pub fn system_root() -> Option<std::path::PathBuf> {
+    cfg!(target_os = "linux").then(|| "/".into())
+}
+
 /// The wall clock.
 pub fn date() -> SystemTime {
     SystemTime::now()

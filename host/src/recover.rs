@@ -19,6 +19,7 @@ use crate::key;
 use crate::machine::machine;
 use crate::os::{self, IsTerminal};
 use crate::print::{complain, failed, give_done, print};
+use crate::progress::Meter;
 use crate::servers::look_up_one;
 use crate::setup::renewal;
 use crate::timing::Span;
@@ -89,10 +90,14 @@ enum End {
 
 fn recover_directory(path: &Path, is_wanted: bool, advice: &str) -> Result<String, End> {
     // The stored capacity replaces this one.
-    let recovery = Recovery::read(path, machine(&BigInt::ZERO, STANDARD_CAPACITY));
+    let mut store = machine(&BigInt::ZERO, STANDARD_CAPACITY);
+    let meter = Meter::for_directory(path);
+    meter.follow(&mut store);
+    let recovery = meter.during("reading the data", || Recovery::read(path, store));
+    let look = || meter.during("checking the data", || inspect::look(path, false));
     // Read second, so that a change between the two reads aborts the recovery. Its errors are more
     // detailed.
-    let (seen, report) = inspect::look(path, false).map_err(|why| {
+    let (seen, report) = look().map_err(|why| {
         let is_address = !path.exists() && path.to_string_lossy().contains(':');
         End::Said(if is_address { format!("{why}. A running node takes --server") } else { why })
     })?;
@@ -102,11 +107,11 @@ fn recover_directory(path: &Path, is_wanted: bool, advice: &str) -> Result<Strin
     };
     say(&format_args!("{report}\n\n{}", warning(identity.id, &seen)?))?;
     ask(is_wanted)?;
-    recovery.run().map_err(|failure| match failure {
+    meter.during("recovering", || recovery.run()).map_err(|failure| match failure {
         Failure::Refused(why) => End::Nothing(why),
         Failure::Unknown(why) => End::Unknown(why),
     })?;
-    let (_, report) = inspect::look(path, false).map_err(End::Unknown)?;
+    let (_, report) = look().map_err(End::Unknown)?;
     Ok(format!("{report}\n\nrecovered: node {} is now a cluster of its own. {advice}", identity.id))
 }
 

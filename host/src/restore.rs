@@ -6,17 +6,20 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
+use coracle::EntryId;
 use coracle_machines::store::Capacity;
 use coracle_server::{Failure, Restore};
-use coracle_store::{Backup, Store};
+use coracle_store::Store;
 
 use crate::config_file::{self, ConfigFile};
 use crate::inspect::backup;
 use crate::machines::Registry;
+use crate::memory;
 use crate::print::{complain, failed, give_done};
+use crate::progress::Meter;
 use crate::setup::MachineArguments;
 use crate::setup::renewal::Restoration;
-use crate::sizes::{LogArguments, STORE_BYTES, STORE_KEYS};
+use crate::sizes::{LogArguments, STORE_BYTES, STORE_KEYS, store_capacity, store_options};
 use crate::systemd::quote;
 use crate::timing::Profile;
 
@@ -52,15 +55,16 @@ pub struct RestoreArguments {
 
 /// Verifies the backup and writes the data directory.
 pub fn run(arguments: &RestoreArguments) -> ExitCode {
-    let (backup, store) = match backup::load(&arguments.file) {
-        Ok(loaded) => loaded,
+    let (last, store) = match backup::load(&arguments.file) {
+        // The file's bytes take as much memory as the store, so they are dropped here.
+        Ok((backup, store)) => (backup.last(), store),
         Err(why) => return failed(format_args!("error: {why}; nothing was changed")),
     };
     let RestoreArguments { machine, force, profile, no_invitation, .. } = arguments;
     let sets_up = machine.describe_a_machine() || *force || profile.is_some() || *no_invitation;
     let restored = match machine.data_dir.as_deref().filter(|_| !sets_up) {
-        Some(directory) => by_hand(arguments, directory, &backup, store).map(|it| give_done(&it)),
-        None => on_this_machine(arguments, &backup, store).map(|()| ExitCode::SUCCESS),
+        Some(directory) => by_hand(arguments, directory, last, store).map(|it| give_done(&it)),
+        None => on_this_machine(arguments, last, store).map(|()| ExitCode::SUCCESS),
     };
     restored.unwrap_or_else(|error| match error.downcast::<Failure>() {
         Ok(Failure::Refused(why)) => failed(format_args!("error: {why}; nothing was restored")),
@@ -74,11 +78,15 @@ pub fn run(arguments: &RestoreArguments) -> ExitCode {
 }
 
 /// Makes this machine the first one of the new cluster. Standard output has only the invitation.
-fn on_this_machine(arguments: &RestoreArguments, backup: &Backup, store: Store) -> io::Result<()> {
+fn on_this_machine(arguments: &RestoreArguments, last: EntryId, store: Store) -> io::Result<()> {
     let profile = arguments.profile.map(|profile| ("profile".to_owned(), profile.to_string()));
-    let limits = enlarged(&store).into_iter().flat_map(|Capacity { keys, bytes }| {
-        [("store-keys", keys), ("store-bytes", bytes)].map(|(key, it)| (key.into(), it.to_string()))
-    });
+    let limits = enlarged(&store).map(store_options).unwrap_or_default();
+    // An existing file keeps its own limits. A broken one is reported below.
+    if let Ok(Some(file)) = config_file::current() {
+        let own = store_capacity(file)?;
+        let lacking = enlarged(&store).filter(|it| it.keys > own.keys || it.bytes > own.bytes);
+        lacking.into_iter().for_each(|capacity| complain(advice(capacity)));
+    }
     let restoration = Restoration {
         machine: &arguments.machine,
         registry: Registry::of(&store)?,
@@ -86,14 +94,14 @@ fn on_this_machine(arguments: &RestoreArguments, backup: &Backup, store: Store) 
         force: arguments.force,
         shows_invitation: !arguments.no_invitation,
     };
-    restoration.run(|directory, id| write(arguments, directory, id, backup, store).map(complain))
+    restoration.run(|directory, id| write(arguments, directory, id, last, store).map(complain))
 }
 
 /// Only writes a directory, and says how to go on.
 fn by_hand(
     arguments: &RestoreArguments,
     directory: &Path,
-    backup: &Backup,
+    last: EntryId,
     store: Store,
 ) -> io::Result<String> {
     // A broken file must not prevent a restore elsewhere.
@@ -104,7 +112,9 @@ fn by_hand(
     let is_own = |file: &&ConfigFile| place(&file.data_dir).is_ok_and(|it| it == wanted);
     let own = file.filter(is_own).and_then(ConfigFile::own).map(|own| own.id);
     let id = arguments.id.or(own).unwrap_or(1);
-    let mut text = write(arguments, directory, id, backup, store)?;
+    let limits = enlarged(&store);
+    let mut text = write(arguments, directory, id, last, store)?;
+    text.extend(limits.map(|capacity| format!("\n{}", advice(capacity))));
     if own == Some(id) {
         text.push_str(
             "
@@ -135,8 +145,8 @@ fn write(
     arguments: &RestoreArguments,
     directory: &Path,
     id: u32,
-    backup: &Backup,
-    store: Store,
+    last: EntryId,
+    mut store: Store,
 ) -> io::Result<String> {
     let log = &arguments.log;
     let mut restore = Restore::new(directory, id).log(log.log_bytes, log.log_entries);
@@ -149,18 +159,20 @@ fn write(
     }
     // Keys that start with a zero byte belong to locks, and no list shows them.
     let (hidden, _) = store.page(&[0], None, usize::MAX);
-    let (keys, limits) = (store.len() - hidden.len(), enlarged(&store));
-    let first = restore.run(store, backup.last()).map_err(io::Error::other)?.index;
+    let keys = store.len() - hidden.len();
+    memory::check(store.capacity().bytes, store.len() as u64);
+    let meter = Meter::new(store.used_bytes());
+    meter.follow(&mut store);
+    let restored = meter.during("writing the data", || restore.run(store, last));
+    let first = restored.map_err(io::Error::other)?.index;
     let (noun, directory) = (if keys == 1 { "key" } else { "keys" }, directory.display());
-    let mut text =
-        format!("restored {keys} {noun} into {directory}; versions continue after {first}");
-    text.extend(limits.map(|Capacity { keys, bytes }| {
-        format!(
-            "
-The old cluster had --store-keys {keys} --store-bytes {bytes}: give them to every node."
-        )
-    }));
-    Ok(text)
+    Ok(format!("restored {keys} {noun} into {directory}; versions continue after {first}"))
+}
+
+fn advice(Capacity { keys, bytes }: Capacity) -> String {
+    format!(
+        "The old cluster had --store-keys {keys} --store-bytes {bytes}: give them to every node."
+    )
 }
 
 /// The store's capacity, if that exceeds the default.

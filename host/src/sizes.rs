@@ -1,8 +1,13 @@
 //! Sizes on the command line.
 
+use std::io;
+
 use bytesize::ByteSize;
 use clap::Args;
 use coracle::MIN_LOG_SLOTS;
+use coracle_machines::store::Capacity;
+
+use crate::config_file::ConfigFile;
 
 /// The capacity of a node's log.
 #[derive(Args, Clone, Debug)]
@@ -47,6 +52,32 @@ fn parse_entries(text: &str) -> Result<usize, String> {
     Ok(count)
 }
 
+/// The options of `coracle node` that differ from the default for this capacity.
+pub fn store_options(Capacity { keys, bytes }: Capacity) -> Vec<(String, String)> {
+    let keys = (keys != STORE_KEYS).then(|| ("store-keys".to_owned(), keys.to_string()));
+    let bytes = (bytes != STORE_BYTES).then(|| ("store-bytes".to_owned(), exact_size(bytes)));
+    keys.into_iter().chain(bytes).collect()
+}
+
+/// The capacity that a file gives its node.
+///
+/// # Errors
+/// If an option's value is invalid.
+pub fn store_capacity(file: &ConfigFile) -> io::Result<Capacity> {
+    let read =
+        |key, default| file.option(key).map_or(Ok(default), parse_size).map_err(io::Error::other);
+    Ok(Capacity { keys: read("store-keys", STORE_KEYS)?, bytes: read("store-bytes", STORE_BYTES)? })
+}
+
+/// A size in the largest binary unit that divides it.
+fn exact_size(bytes: u64) -> String {
+    let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")];
+    match units.iter().find(|(bits, _)| bytes.trailing_zeros() >= *bits) {
+        Some((bits, unit)) => format!("{}{unit}", bytes >> bits),
+        None => bytes.to_string(),
+    }
+}
+
 /// The default of `--store-keys`.
 pub const STORE_KEYS: u64 = 1 << 20;
 /// The default of `--store-bytes`.
@@ -71,6 +102,13 @@ mod tests {
         }
         for text in ["", "KiB", "-1", "1,5MB", "1.5", "6 4MB", "64MBs", "99999999999999GiB"] {
             assert!(parse_size(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_exact_size_is_read_back() {
+        for text in ["2GiB", "1536MiB", "64KiB", "64000001"] {
+            assert_eq!(exact_size(parse_size(text).unwrap()), text);
         }
     }
 

@@ -521,6 +521,9 @@ pub enum Query<K = crate::Key> {
         /// Whether a host answers with all the rest of the value.
         is_long: bool,
     },
+    /// The memory and the configured capacity of the node that is asked; answered by `Memory`. Nodes
+    /// before 0.1.1 refuse it, and microcontrollers answer `Lease(None)`.
+    Memory,
 }
 
 /// The answer to a query, borrowed from the state or from the datagram.
@@ -606,6 +609,13 @@ pub enum Answer<'a> {
     },
     /// A chunk of a backup, which is shorter than requested at the end of the image.
     Chunk(#[serde(borrow)] Blob<'a>),
+    /// What the answering node can hold.
+    Memory {
+        /// The bytes of memory that it may use; zero if it does not know.
+        bytes: u64,
+        /// The capacity that applies when it leads.
+        configured: Capacity,
+    },
 }
 
 /// A position in the history of changes.

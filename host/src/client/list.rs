@@ -8,11 +8,11 @@ use coracle_store::{Client, Content, Item, json};
 
 use super::arguments::ListArguments;
 use super::error::ClientError;
-use super::progress;
 use crate::commands::printable;
 use crate::logging::inert;
 use crate::os;
 use crate::print::{complain, delivered, failed};
+use crate::progress::{self, Meter};
 
 /// Lists the keys that begin with a prefix, or one page of them.
 ///
@@ -25,23 +25,27 @@ pub fn run(
     client: &mut Client,
 ) -> Result<ExitCode, ClientError> {
     let ListArguments { keys: is_brief, limit, after } = arguments;
-    let bar = progress::show(client);
     let (items, has_more) = if limit.is_none() && after.is_none() {
+        let (meter, keys) = Meter::for_list(client);
+        let count = |found| meter.count_keys(found, prefix.is_empty().then_some(keys));
         // Only JSON output with values needs the long ones in full.
-        let listing = if *is_brief || !is_json {
-            client.outline(prefix, |_| ())
-        } else {
-            client.list(prefix, |_| ())
-        };
+        let listing = meter.during("listing", || {
+            if *is_brief || !is_json {
+                client.outline(prefix, count)
+            } else {
+                client.list(prefix, count)
+            }
+        });
         (listing?.items, false)
     } else {
+        let bar = progress::show(client);
         let most = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
         let page = client.page(prefix, after.as_ref().map(String::as_bytes), most)?;
         let is_whole = !is_json || *is_brief;
         let items = if is_whole { page.items } else { with_long_values(page.items, client)? };
+        bar.finish_and_clear();
         (items, !page.is_last)
     };
-    bar.finish_and_clear();
     let mut output = io::BufWriter::new(os::stdout().lock());
     let mut lines = items.iter().map(|item| line(item, *is_brief, is_json, client.epoch()));
     let written = lines.try_for_each(|line| writeln!(output, "{}", inert(&line)));

@@ -9,12 +9,12 @@ use coracle_store::{Change, Client, Mutation, Precondition, StoreError, Version}
 use super::arguments::{parse_life, span};
 use super::error::ClientError;
 use super::outcome::Outcome;
-use super::progress;
 use super::request::{check_value, checked_key, checked_prefix};
 use crate::commands::{
     LineError, only_word, printable, set_option, split_pair, split_set, split_verb, split_word,
 };
 use crate::lines::{Line, MAX_LINE_BYTES, in_utf8, read_bounded_line};
+use crate::progress;
 
 /// A change, and the input line number of each condition.
 #[derive(Debug)]

@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use crate::machine::machine;
 use crate::os;
+use crate::progress::Meter;
 
 /// Whether the path names standard input, or anything that exists and is not a directory.
 pub fn is_file(path: &Path) -> bool {
@@ -26,12 +27,20 @@ pub fn load(path: &Path) -> Result<(Backup, Store), String> {
         ("standard input".to_owned(), Backup::read(os::stdin().lock()))
     } else {
         let file = File::open(path).map_err(BackupError::from);
-        (path.display().to_string(), file.and_then(Backup::read))
+        (path.display().to_string(), file.and_then(read))
     };
     let named = |error| format!("{name}: {error}");
     let backup = backup.map_err(named)?;
-    let store = backup.load(machine(&BigInt::ZERO, STANDARD_CAPACITY)).map_err(named)?;
+    let mut store = machine(&BigInt::ZERO, STANDARD_CAPACITY);
+    let meter = Meter::new(backup.as_bytes().len() as u64);
+    meter.follow(&mut store);
+    let store = meter.during("loading the store", || backup.load(store)).map_err(named)?;
     Ok((backup, store))
+}
+
+fn read(file: File) -> Result<Backup, BackupError> {
+    let meter = Meter::new(file.metadata()?.len());
+    meter.during("reading the backup", || Backup::read(meter.reader(file)))
 }
 
 /// The description of a verified backup.

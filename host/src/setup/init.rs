@@ -5,7 +5,6 @@
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
@@ -13,6 +12,7 @@ use coracle_machines::store::Capacity;
 use coracle_server::address::server;
 use coracle_server::{Keyring, Server};
 use coracle_store::Client;
+use coracle_store::memory::suitable_limit;
 use num_bigint::BigInt;
 
 use super::address::{self, Bound};
@@ -25,10 +25,10 @@ use crate::machine::machine;
 use crate::machines::Registry;
 use crate::os::{self, Instant, UdpSocket};
 use crate::print::complain;
-use crate::sizes::{STORE_BYTES, STORE_KEYS};
+use crate::sizes::{STORE_BYTES, STORE_KEYS, store_capacity, store_options};
 use crate::threads;
 use crate::timing::Profile;
-use crate::{files, key};
+use crate::{files, key, memory};
 
 /// Arguments of `coracle init`.
 #[derive(Args)]
@@ -105,14 +105,18 @@ fn create(arguments: &InitArguments, site: &Site) -> io::Result<ConfigFile> {
     }
     let own = Machine { name, id: 1, address: bound.text.clone(), witness: false };
     let profile = arguments.profile.map(|profile| ("profile".to_owned(), profile.to_string()));
-    let draft = site.draft(&own.name, &data_dir, profile.as_slice(), std::slice::from_ref(&own))?;
+    let bytes = memory::available().map_or(STORE_BYTES, suitable_limit);
+    let capacity = Capacity { keys: STORE_KEYS, bytes };
+    let options: Vec<_> = profile.into_iter().chain(store_options(capacity)).collect();
+    let draft = site.draft(&own.name, &data_dir, &options, std::slice::from_ref(&own))?;
+    memory::check(bytes, 0);
 
     let (account, key) = (site.account()?, key::new()?);
     files::replace(&pending, &draft.text, 0o644, None)?;
     site::hand_over(&data_dir, account)?;
     let (keys, first) = (Keyring::new(&[key]), own.clone());
     let prepare = move |client: &mut Client| prepare_store(client, first);
-    run_alone(&data_dir, bound, own.id, Some(&keys), !is_resumed, prepare)?;
+    run_alone(&draft.file, bound, own.id, Some(&keys), !is_resumed, prepare)?;
     site::hand_over(&data_dir, account)?;
     site::write_key(&site.key_file(), &key, account)?;
     files::rename(&pending, &site.path).map_err(files::named(&site.path))?;
@@ -148,15 +152,17 @@ pub(super) fn listen(
 
 /// Runs a cluster's only node until `prepare` has returned.
 pub(super) fn run_alone(
-    data_dir: &Path,
+    file: &ConfigFile,
     bound: Bound,
     id: u32,
     keys: Option<&Keyring>,
     is_first_start: bool,
     prepare: impl FnOnce(&mut Client) -> io::Result<()> + Send + 'static,
 ) -> io::Result<()> {
-    let store = machine(&BigInt::ZERO, Capacity { keys: STORE_KEYS, bytes: STORE_BYTES });
-    let node = Server::new(store).id(id).listen(bound.address.to_string()).data_dir(data_dir);
+    let store = machine(&BigInt::ZERO, store_capacity(file)?);
+    let node = Server::new(store).id(id).listen(bound.address.to_string()).data_dir(&file.data_dir);
+    // As in `coracle node`: checking a snapshot would take as much memory again.
+    let node = node.trust_snapshots();
     let node = keys.into_iter().fold(node, |node, keys| node.keys(keys.clone()));
     let node = if is_first_start { node.first_start() } else { node };
     let mut steps = os::open_member(node, bound.socket, None::<SharedFaults>)?;

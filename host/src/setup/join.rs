@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use clap::Args;
 use coracle::{Change, Key, NodeId};
+use coracle_machines::store::Capacity;
 use coracle_server::address::{any_address, server};
 use coracle_server::{Keyring, Session};
-use coracle_store::Client;
+use coracle_store::{Client, StoreError, Usage};
 
 use super::address::{self, Bound};
 use super::invitation::Invitation;
@@ -20,7 +21,8 @@ use crate::config_file::{ConfigFile, Machine};
 use crate::machines::{Registry, cache};
 use crate::os::{self, IsTerminal};
 use crate::print::complain;
-use crate::{files, key};
+use crate::sizes::{STORE_BYTES, STORE_KEYS, store_options};
+use crate::{files, key, memory};
 
 /// Arguments of `coracle join`.
 #[derive(Args)]
@@ -192,9 +194,15 @@ fn first(arguments: &JoinArguments, site: &Site) -> io::Result<ConfigFile> {
     })?;
     let mut client = connect(arguments, &invitation.servers, &invitation)?;
     let (own, mut machines) = enrol(arguments, &name, &mut client)?;
+    let mut options = invitation.options.clone();
+    if !own.witness {
+        let (capacity, keys) = store_limits(&mut client)?;
+        memory::check(capacity.bytes, keys);
+        options.extend(store_options(capacity));
+    }
     machines.push(own.clone());
     machines.sort_by_key(|machine| machine.id);
-    let draft = site.draft(&name, &data_dir, &invitation.options, &machines)?;
+    let draft = site.draft(&name, &data_dir, &options, &machines)?;
 
     let account = site.account()?;
     site::hand_over(&data_dir, account)?;
@@ -205,6 +213,25 @@ fn first(arguments: &JoinArguments, site: &Site) -> io::Result<ConfigFile> {
     let path = site.path.display();
     complain(format_args!("Joining as {kind}{name} at {}, configured in {path}.", own.address));
     Ok(draft.file)
+}
+
+/// The store limits for a new server, and the number of keys in the store.
+///
+/// Agreed limits below the default may be due to the first level or to a microcontroller, so then
+/// those of the server that answers count.
+fn store_limits(client: &mut Client) -> io::Result<(Capacity, u64)> {
+    let fail = |why| io::Error::other(format!("cannot read the cluster's store limits: {why}"));
+    let usage = match client.usage() {
+        Err(StoreError::OldMember) => Usage::default(),
+        usage => usage.map_err(fail)?,
+    };
+    let own = match client.resources() {
+        Err(StoreError::OldMember) => Capacity { keys: STORE_KEYS, bytes: STORE_BYTES },
+        resources => resources.map_err(fail)?.configured,
+    };
+    let keys = if usage.max_keys > STORE_KEYS { usage.max_keys } else { own.keys };
+    let bytes = if usage.max_bytes > STORE_BYTES { usage.max_bytes } else { own.bytes };
+    Ok((Capacity { keys, bytes }, usage.keys))
 }
 
 fn connect(

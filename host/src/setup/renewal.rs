@@ -17,6 +17,7 @@ use crate::config_file::{ConfigFile, Machine};
 use crate::files::{self, Owner};
 use crate::machines::Registry;
 use crate::print::complain;
+use crate::progress::Meter;
 use crate::{key, os};
 
 /// How a backup is restored on this machine.
@@ -64,7 +65,7 @@ impl Restoration<'_> {
             return Ok(());
         }
         let keys = file.key_file.as_deref().map(key::open_default).transpose()?;
-        register(&file.data_dir, address::bind(&own.address)?, own, keys.as_ref())?;
+        register(file, address::bind(&own.address)?, own, keys.as_ref())?;
         site::hand_over(&file.data_dir, account)
     }
 
@@ -98,7 +99,7 @@ impl Restoration<'_> {
 
         let (account, key) = (site.account()?, key::new()?);
         fill(&data_dir, account, || write(&data_dir, id))?;
-        register(&data_dir, bound, &own, Some(&Keyring::new(&[key])))?;
+        register(&draft.file, bound, &own, Some(&Keyring::new(&[key])))?;
         site::hand_over(&data_dir, account)?;
         site::write_key(&site.key_file(), &key, account)?;
         files::replace(&site.path, &draft.text, 0o644, None)?;
@@ -221,14 +222,15 @@ fn fill(
 
 /// Runs the restored node until it has stored this machine's name.
 fn register(
-    data_dir: &Path,
+    file: &ConfigFile,
     bound: address::Bound,
     own: &Machine,
     keys: Option<&Keyring>,
 ) -> io::Result<()> {
     let machine = own.clone();
     let prepare = move |client: &mut Client| Registry::enter(client, &machine);
-    init::run_alone(data_dir, bound, own.id, keys, false, prepare)
+    let run = || init::run_alone(file, bound, own.id, keys, false, prepare);
+    Meter::for_directory(&file.data_dir).during("registering this machine", run)
 }
 
 fn invite(file: &ConfigFile) -> io::Result<()> {

@@ -62,6 +62,16 @@ impl Backup {
         Self::from_bytes(bytes)
     }
 
+    /// Reads only the start of a backup, and returns its [epoch](Self::epoch) unverified.
+    ///
+    /// # Errors
+    /// If the source fails, or does not begin like a backup.
+    pub fn peek_epoch(source: impl Read) -> Result<Epoch, BackupError> {
+        let mut bytes = Vec::new();
+        source.take(HEADER_BYTES as u64).read_to_end(&mut bytes)?;
+        Ok(Header::decode(&bytes)?.epoch)
+    }
+
     /// Verifies a backup in memory.
     ///
     /// # Errors
@@ -255,6 +265,7 @@ mod tests {
         let whole = backup(2, b"state");
         let bytes = whole.as_bytes();
         assert_eq!(Backup::read(bytes).unwrap(), whole);
+        assert_eq!(Backup::peek_epoch(&bytes[..HEADER_BYTES]).unwrap(), whole.epoch());
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.to_vec();
             flipped[bit / 8] ^= 1 << (bit % 8);

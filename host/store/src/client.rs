@@ -34,7 +34,7 @@ pub use error::StoreError;
 pub(crate) use lease::counted_on;
 pub use lease::{LeaseGuard, LeaseKeeper};
 pub use list::{Content, Item, Listing, Page};
-pub use usage::Usage;
+pub use usage::{Resources, Usage};
 pub use value::Found;
 pub use watch::{Event, EventKind, Watch};
 
@@ -348,7 +348,7 @@ fn no_epoch() -> StoreError {
 }
 
 /// Opens another session with these servers.
-fn another(
+pub(crate) fn another(
     session: &Session,
     servers: &[coracle::Server<std::net::SocketAddr>],
 ) -> Result<Session, StoreError> {

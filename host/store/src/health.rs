@@ -6,13 +6,15 @@ mod text;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use coracle::{RoleName, Status};
+use coracle::{Condition, RoleName, Status};
 use coracle_server::address::{place, server};
 use coracle_server::{Failure, Session, Versions};
 use serde::Serialize;
 
+use crate::client::another;
 use crate::lock::Line;
-use crate::{Client, StoreError, Usage};
+use crate::memory::Shortage;
+use crate::{Client, Resources, StoreError, Usage};
 use judge::Observed;
 
 pub use judge::store_problem;
@@ -148,7 +150,40 @@ pub fn check(client: &mut Client, limit: Duration) -> Health {
             }
         }
     }
+    if let Some(usage) = health.store {
+        health.problems.extend(shortages(client.session(), &observed, usage, limit));
+    }
     health.concluded()
+}
+
+/// The servers with too little memory for the agreed capacity, or for their own once they lead.
+fn shortages(
+    session: &Session,
+    observed: &Observed,
+    usage: Usage,
+    limit: Duration,
+) -> Vec<Problem> {
+    let can_read = |it: &Status| it.condition == Condition::Ready && it.leader.is_some();
+    let servers = observed.members.iter().filter(|member| !member.is_witness());
+    let servers = servers.filter(|member| observed.status_of(member).is_some_and(can_read));
+    let problem = |member: &coracle::Member| {
+        let id = member.member.id;
+        // Silence is a problem of another kind, and older versions cannot tell.
+        let asked = resources(session, place(&member.address)?, limit);
+        let asked =
+            asked.inspect_err(|why| log::debug!("the memory of node {id} is unknown: {why}"));
+        let Resources { memory, configured } = asked.ok()?;
+        let shortage = Shortage::of(memory?, usage.max_bytes.max(configured.bytes), usage.keys)?;
+        let text = format!(" {shortage}");
+        Some(Problem::new(Severity::Warning, "low_memory", text, Shortage::REMEDY).at(id.0))
+    };
+    servers.filter_map(problem).collect()
+}
+
+fn resources(session: &Session, at: SocketAddr, limit: Duration) -> Result<Resources, StoreError> {
+    let mut session = another(session, &[server(at)])?;
+    session.limit(limit);
+    Client::new(session).resources()
 }
 
 fn observe(session: &mut Session, limit: Duration) -> Result<Observed, Failure> {

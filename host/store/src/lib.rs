@@ -14,6 +14,7 @@ pub mod json;
 mod local;
 pub mod lock;
 mod machine;
+pub mod memory;
 mod numbers;
 mod shared;
 #[doc(hidden)]
@@ -23,12 +24,12 @@ mod watches;
 pub use backup::{Backup, BackupError};
 pub use client::{
     Applied, Change, Client, Content, Event, EventKind, Found, Item, LeaseGuard, LeaseKeeper,
-    Listing, Mutation, Page, Precondition, StoreError, Until, Usage, Watch,
+    Listing, Mutation, Page, Precondition, Resources, StoreError, Until, Usage, Watch,
 };
 pub use coracle_machines::Refusal;
 pub use coracle_machines::store::{Cursor, LeaseId, Life};
 pub use local::{CommandError, Committed, LocalClient, LocalWatch};
-pub use machine::{INIT_BYTES, Key, STANDARD_CAPACITY, Store, mvcc};
+pub use machine::{INIT_BYTES, Key, STANDARD_CAPACITY, SnapshotProgress, Store, mvcc};
 pub use numbers::{ParseVersionError, Version, lease_id, lease_index};
 pub use watches::Watches;
 

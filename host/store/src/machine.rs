@@ -8,6 +8,7 @@ mod key;
 mod limits;
 pub(crate) mod map;
 pub mod mvcc;
+mod progress;
 mod reading;
 mod records;
 mod renewals;
@@ -33,12 +34,14 @@ use coracle_machines::{
 use coracle_disk::Later;
 
 pub use key::Key;
+pub use progress::SnapshotProgress;
 pub(crate) use reading::Place;
 pub use reading::{Changes, Recorded, Stored};
 
 use exports::Exports;
 use history::History;
 use mvcc::{Receipts, Removals, Tracking};
+use progress::{Counted, Observer};
 use records::Records;
 use renewals::Renewals;
 use snapshot::Frozen;
@@ -63,6 +66,9 @@ pub struct Store {
     init: Number<INIT_BYTES>,
     /// This node's configured capacity, which it replicates when it leads.
     configured: Capacity,
+    /// The bytes of memory that this node may use; zero if unknown.
+    memory: u64,
+    observer: Option<Observer>,
     /// What the other members can hold.
     small: SmallMembers,
     era: Era,
@@ -98,6 +104,8 @@ impl Store {
         Self {
             init,
             configured: capacity,
+            memory: 0,
+            observer: None,
             small: SmallMembers::default(),
             era: Era::new(4, Ticks(1000)),
             function: Affine::new(),
@@ -127,6 +135,23 @@ impl Store {
     ) -> Self {
         let origin = Instant::now();
         Self { exports: Exports::simulated(Box::new(move || origin + clock())), ..self }
+    }
+
+    /// Tells the store how many bytes of memory its node may use, so that
+    /// [`health::check`](crate::health::check) can warn if they are too few for the capacity.
+    #[must_use]
+    pub const fn with_memory(mut self, bytes: u64) -> Self {
+        self.memory = bytes;
+        self
+    }
+
+    /// Calls `observer` about once for each MiB of a snapshot that is written or restored, possibly
+    /// on another thread.
+    pub fn on_snapshot_progress(
+        &mut self,
+        observer: impl Fn(SnapshotProgress) + Send + Sync + UnwindSafe + RefUnwindSafe + 'static,
+    ) {
+        self.observer = Some(std::sync::Arc::new(observer));
     }
 
     /// The number of keys.
@@ -312,6 +337,7 @@ impl StateMachine for Store {
                 capacity: self.capacity,
                 leases: self.records.leases().len() as u64,
             },
+            Query::Memory => Answer::Memory { bytes: self.memory, configured: self.configured },
             Query::Backup { id, step } => {
                 self.exports.answer(*id, *step, || (self.now(), self.freeze()))
             }
@@ -321,20 +347,25 @@ impl StateMachine for Store {
     }
 
     fn snapshot<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
-        let frozen = self.freeze();
-        let later = Later::new(move |mut sink| frozen.write(&mut sink));
+        let (frozen, observer) = (self.freeze(), self.observer.clone());
+        let total = self.used_bytes() + self.len() as u64 * snapshot::KEY_HEAD_BYTES as u64;
+        let later = Later::new(move |mut sink| {
+            frozen.write(&mut Counted::sink(&mut sink, observer.as_ref(), total))
+        });
         if sink.defer(&later) { Ok(()) } else { later.write_to(sink) }
     }
 
     fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot> {
-        let restored = snapshot::read(source);
+        let restored = snapshot::read(&mut Counted::source(source, self.observer.as_ref()));
         let mut history = std::mem::take(&mut self.history);
         history.interrupt(self.era.moment().index.0);
         let (init, configured, small) = (self.init, self.configured, self.small);
         let era = self.era.clone();
         let exports = std::mem::take(&mut self.exports);
         let receipts = std::mem::take(&mut self.receipts);
-        *self = Self { era, history, exports, receipts, small, ..Self::new(init, configured) };
+        let (observer, empty) = (self.observer.take(), Self::new(init, configured));
+        *self =
+            Self { era, history, exports, receipts, small, observer, memory: self.memory, ..empty };
         let thawed = restored?;
         self.function = thawed.function;
         self.records = thawed.records;

@@ -50,7 +50,9 @@ impl Machine {
     }
 
     pub fn spawn(&self, words: &[&str]) -> Process {
-        Process::start_in(words, &[("CORACLE_CONFIG", &self.path("coracle.toml"))])
+        let (file, root) = (self.path("coracle.toml"), self.path("root"));
+        // Only the simulated system looks at the second.
+        Process::start_in(words, &[("CORACLE_CONFIG", &file), ("SYSTEM_ROOT", &root)])
     }
 
     pub fn run(&self, words: &[&str], input: &str) -> Ended {

@@ -4,9 +4,12 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::process::{Command, Output};
 
+use coracle_server::Session;
+use coracle_server::address::server as named;
+use coracle_store::{Change, Client};
 use serde_json::Value;
 
-use crate::kit::{CORACLE, Cluster, Folder, Process, eventually, free_port, run};
+use crate::kit::{CORACLE, Cluster, Folder, PATIENCE, Process, eventually, free_port, run};
 
 /// Runs a line of the shell in `folder`, with this program as `coracle`.
 fn shell(folder: &Folder, line: &str) -> Output {
@@ -89,6 +92,31 @@ fn a_backup_goes_through_a_pipe_and_needs_the_key_of_a_sealed_cluster() {
     assert!(said.contains("--store-bytes 1073741824"), "{said}");
     let (_new, new) = node(&folder, "1", "new", &["--log-bytes", "1MiB", "--log-entries", "1024"]);
     assert_eq!(ask(&new, &["get", "--raw", "long"]), long);
+}
+
+#[test]
+fn work_on_a_large_store_shows_its_progress_only_on_a_terminal() {
+    let folder = Folder::new("backup-progress");
+    let (old, server) = node(&folder, "1", "old", &[]);
+    let mut client = Client::new(Session::new(&[named(server.parse().unwrap())]).unwrap());
+    client.session().limit(PATIENCE);
+    for key in 0..9 {
+        client.change(&Change::new().set(format!("k{key}"), vec![b'v'; 1 << 20])).unwrap();
+    }
+    let check = |words: &str, steps: &[&str]| {
+        let screen =
+            done(&folder, &format!("TERM=xterm script -qec \"'{CORACLE}' {words}\" /dev/null"));
+        steps.iter().for_each(|step| assert!(screen.contains(step), "no {step:?}: {screen:?}"));
+    };
+    let patiently = format!("--servers {server} --timeout 30s");
+    check(&format!("client {patiently} list --keys"), &["listing"]);
+    check(&format!("backup {patiently} copy"), &["MiB of 9.00 MiB", "saving the backup"]);
+    drop(old);
+    check("restore copy --data-dir new", &["reading the backup", "loading the store", "writing"]);
+    check("recover --yes new", &["reading the data", "recovering"]);
+    for words in ["restore copy --data-dir quiet", "recover --yes quiet"] {
+        assert_eq!(done(&folder, &format!("coracle {words} 2>&1 >/dev/null")), "");
+    }
 }
 
 #[test]

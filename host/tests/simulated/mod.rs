@@ -16,6 +16,7 @@ mod is_leader;
 mod kit;
 mod logs;
 mod members;
+mod memory;
 mod moves;
 mod node;
 mod profiles;

@@ -26,3 +26,9 @@ pub use stdio::{
 };
 pub use steps::{Steps, open_member, wait_for};
 pub use time::{Instant, date};
+
+/// The directory that holds `proc` and `sys`. A process has one only if `SYSTEM_ROOT` names it, so
+/// that runs do not depend on the real machine.
+pub fn system_root() -> Option<std::path::PathBuf> {
+    env::var_os("SYSTEM_ROOT").map(Into::into)
+}

@@ -264,7 +264,7 @@ where
             }
             // It has no history, so no watcher has learned of a change here.
             Query::ReadChange { .. } => Answer::Piece(None),
-            Query::TimeLeft(_) => Answer::Lease(None),
+            Query::TimeLeft(_) | Query::Memory => Answer::Lease(None),
             Query::Backup { .. } => Answer::Backup(super::BackupReply::Unable),
         }
     }

@@ -1,6 +1,6 @@
 //! How full the store is.
 
-use coracle_machines::store::{Answer, Query};
+use coracle_machines::store::{Answer, Capacity, Query};
 use serde::Serialize;
 
 use super::{Client, StoreError};
@@ -21,7 +21,29 @@ pub struct Usage {
     pub leases: u64,
 }
 
+/// What one node can hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Resources {
+    /// The bytes of memory that it may use, if it [knows](crate::Store::with_memory).
+    pub memory: Option<u64>,
+    /// The capacity that applies when it leads.
+    pub configured: Capacity,
+}
+
 impl Client {
+    /// Reads what the node that answers can hold. To choose the node, give the session one server.
+    ///
+    /// # Errors
+    /// If no node answers, and [`StoreError::OldMember`] if the one that does is too old, or is a
+    /// microcontroller.
+    pub fn resources(&mut self) -> Result<Resources, StoreError> {
+        self.ask(&Query::Memory, |answer| {
+            let Answer::Memory { bytes, configured } = answer else { return None };
+            Some(Resources { memory: Some(bytes).filter(|bytes| *bytes > 0), configured })
+        })
+    }
+
     /// Reads how full the store is. This writes nothing and does not raise the cluster's level.
     ///
     /// # Errors

@@ -66,7 +66,7 @@ impl Observed {
         Health { members, versions, ..health }
     }
 
-    fn status_of(&self, member: &coracle::Member) -> Option<&Status> {
+    pub fn status_of(&self, member: &coracle::Member) -> Option<&Status> {
         self.statuses.iter().find(|status| status.member == member.member)
     }
 

@@ -296,4 +296,4 @@ fn number<T: TryFrom<usize>>(length: usize) -> Result<T, Full> {
 }
 
 /// The header of each key: lengths, version and lifetime.
-const KEY_HEAD_BYTES: usize = 2 + 4 + 8 + 1 + 8;
+pub(super) const KEY_HEAD_BYTES: usize = 2 + 4 + 8 + 1 + 8;
