@@ -197,6 +197,8 @@
 //!   exceed one entry (`Node::allow_long_commands`).
 //! - `defmt` derives `defmt::Format` for the public types.
 //! - `envelope` adds `Envelope`, which encrypts and authenticates datagrams.
+//! - `ring` makes `Envelope` several times as fast on a server, and needs a C compiler. Nodes with and
+//!   without it exchange the same datagrams.
 //!
 //! # Sizing
 //!
