@@ -37,6 +37,8 @@ mod machines;
 mod manual;
 mod member;
 mod memory;
+#[cfg(any(target_env = "musl", all(test, target_os = "linux")))]
+mod musl;
 mod node;
 #[cfg(target_os = "linux")]
 mod notify;
