@@ -22,6 +22,7 @@ pub fn show(client: &mut Client) -> ProgressBar {
     client.on_progress(move |done, all| {
         if all > LONG && shown.length() != Some(all as u64) {
             shown.set_length(all as u64);
+            shown.reset_eta();
             shown.set_draw_target(ProgressDrawTarget::stderr());
         }
         shown.set_position(done as u64);
