@@ -4,6 +4,8 @@
 
 mod admin;
 mod apply;
+#[cfg(feature = "alloc")]
+mod backlog;
 mod caller;
 mod command;
 mod copies;
@@ -122,6 +124,9 @@ pub struct Node<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const 
     diverged_from: Option<NodeId>,
     #[cfg(feature = "alloc")]
     has_bad_snapshot: bool,
+    /// Whether committed commands wait, so that the host can serve its socket.
+    #[cfg(feature = "alloc")]
+    is_apply_paused: bool,
     /// The storage error, until it is reported.
     failure: Option<<P::Storage as Storage>::Error>,
 }
@@ -290,16 +295,6 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// See [`Raft::need_copies`].
     pub const fn need_copies(&mut self, copies: u8) {
         self.raft.need_copies(copies);
-    }
-
-    /// Pauses or resumes the applying of committed commands.
-    ///
-    /// A driver with a slow state machine pauses when its turn has lasted long enough, polls until
-    /// `None`, serves its socket and its timers, and resumes without waiting. Reads wait until their
-    /// index is applied, and the log's capacity bounds the backlog.
-    #[cfg(feature = "alloc")]
-    pub const fn pause_applying(&mut self, is_paused: bool) {
-        self.raft.pause_applying(is_paused);
     }
 
     /// Sets the key name that the status reports. Zero means unsealed.
@@ -486,6 +481,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                         Err(error) => return self.die(error),
                     }
                 }
+                #[cfg(feature = "alloc")]
+                Some(Output::Apply(_)) if self.is_apply_paused => return self.poll_paused(buffer),
                 Some(Output::Apply(apply)) => {
                     let applied = apply::apply(apply, &mut self.machine, &mut self.sessions);
                     self.is_dead |= applied.is_err();

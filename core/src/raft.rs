@@ -178,9 +178,6 @@ pub struct Raft<M, R, S, const N: usize> {
     least_copies: u8,
     /// Whether a follower may need a snapshot that does not exist yet.
     is_snapshot_wanted: bool,
-    /// Whether committed commands wait, so that the host can serve its socket.
-    #[cfg(feature = "alloc")]
-    is_apply_paused: bool,
 
     // Sets of peers.
     /// Peers due a datagram that acknowledges nothing.

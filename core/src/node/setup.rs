@@ -95,6 +95,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             diverged_from: None,
             #[cfg(feature = "alloc")]
             has_bad_snapshot: false,
+            #[cfg(feature = "alloc")]
+            is_apply_paused: false,
             failure: None,
         }
     }

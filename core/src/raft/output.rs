@@ -126,6 +126,19 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         })
     }
 
+    /// The finished reads that [`poll`](Self::poll) would return after the committed commands.
+    #[cfg(feature = "alloc")]
+    pub(crate) fn poll_reads(&mut self) -> Option<Reads> {
+        if self.has_finished_reads() { self.take_reads() } else { None }
+    }
+
+    /// The chunk that [`poll`](Self::poll) would return after the committed commands.
+    #[cfg(feature = "alloc")]
+    pub(crate) fn poll_chunk(&mut self) -> Option<SendChunk<'_, M, R, S, N>> {
+        let peer = self.next_chunk().filter(|_| self.durability.is_hard_durable())?;
+        Some(SendChunk { raft: self, peer })
+    }
+
     /// Whether the next action is a write. A host that batches datagrams should flush them first,
     /// so that the followers' writes do not wait for the leader's.
     #[inline]
@@ -154,28 +167,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         {
             return Some(Next::Reply(peer));
         }
-        if self.applied < self.commit && self.may_apply() {
+        if self.applied < self.commit {
             return Some(Next::Apply);
         }
         if self.has_finished_reads() {
             return Some(Next::Reads);
         }
         self.next_of_snapshots(is_hard_durable)
-    }
-
-    /// Pauses or resumes applying. Everything else continues, and reads wait for their index.
-    #[cfg(feature = "alloc")]
-    pub(crate) const fn pause_applying(&mut self, is_paused: bool) {
-        self.is_apply_paused = is_paused;
-    }
-
-    #[inline]
-    const fn may_apply(&self) -> bool {
-        #[cfg(feature = "alloc")]
-        if self.is_apply_paused {
-            return false;
-        }
-        true
     }
 
     /// Snapshot work, which has the lowest priority.

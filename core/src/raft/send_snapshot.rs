@@ -6,6 +6,7 @@ use rand_core::Rng;
 
 use super::Raft;
 use super::chunks::ChunkProgress;
+use super::leader::Leader;
 use super::path::SMALL;
 use super::progress::Probe;
 use super::role::Role;
@@ -120,10 +121,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     pub(super) fn next_chunk(&self) -> Option<usize> {
         let Role::Leader(leader) = &self.role else { return None };
         let first = self.chunks.first().filter(|_| leader.chunks_left > 0)?;
+        self.next_in_turn(leader).or(Some(first))
+    }
+
+    /// Out of line, or `poll` would grow too large to be inlined.
+    #[inline(never)]
+    fn next_in_turn(&self, leader: &Leader<N>) -> Option<usize> {
         let heard = leader.heard_since(self.now.since(self.options.timing.election_min));
         let ready = self.chunks.both(heard);
         let later = ready.without(PeerSet::below(leader.chunk_turn.into()));
-        Some(later.first().or(ready.first()).unwrap_or(first))
+        later.first().or(ready.first())
     }
 
     /// The next chunk for this peer, without its data.

@@ -158,8 +158,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             reads: ReadQueue::default(),
             snapshot: None,
             is_snapshot_wanted: false,
-            #[cfg(feature = "alloc")]
-            is_apply_paused: false,
             saving: None,
             snapshot_retry_at: Ticks(0),
             incoming: None,
