@@ -140,7 +140,7 @@ fn follow_links(path: &Path) -> io::Result<PathBuf> {
 }
 
 /// Renames the backup at `path` if it is, or may be, of another epoch than the new one. A cluster that
-/// has formed anew may have lost what that file holds.
+/// has formed again may have lost what that file holds.
 fn keep_other_epoch(path: &Path, new: &Backup) -> io::Result<()> {
     let open = || File::open(path).map_err(BackupError::Io);
     // The usual case needs no second backup in memory.
@@ -160,7 +160,7 @@ fn keep_other_epoch(path: &Path, new: &Backup) -> io::Result<()> {
     })?;
     fs::rename(path, &kept)?;
     complain(format_args!(
-        "warning: the previous backup may be of another cluster, or of this one before it was formed anew or \
+        "warning: the previous backup may be of another cluster, or of this one before it was formed again or \
          restored; it is kept as {}",
         kept.display()
     ));

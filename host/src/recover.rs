@@ -201,11 +201,11 @@ const LOST: &str =
     "- Entries that this node lacks are lost, even if a client was told that they are done.
 - Client sessions end: a command in progress may have taken effect or not.";
 const NEVER_AGAIN: &str = "Never start them again with their
-  old data: they could go on as a second cluster beside this one. Stop them now, and move their
+  old data: they could keep running as a second cluster beside this one. Stop them now, and move their
   directories away.";
 const OTHERS_LIVE: &str =
     "Stop all other nodes of the old cluster first, also those that this node cannot reach:
-  they could go on as a second cluster beside this one.";
+  they could keep running as a second cluster beside this one.";
 const START_IT: &str = "Start it as before.
 Other machines enter it with `coracle join`. Nodes that are started with flags need empty directories,
 and `--join` or `coracle member add`";

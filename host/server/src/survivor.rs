@@ -32,7 +32,7 @@ pub use restore::Restore;
 /// alone, and others join it with empty directories.
 ///
 /// Commands that this member lacks are lost. **Never start another member with its old directory again**: it
-/// could go on as a second cluster. [`Recovery`] does the same in two steps, so that an operator can confirm.
+/// could keep running as a second cluster. [`Recovery`] does the same in two steps, so that an operator can confirm.
 ///
 /// If this process runs as root, the new files get the owner of the old ones.
 ///

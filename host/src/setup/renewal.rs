@@ -175,7 +175,7 @@ fn own_status(file: &ConfigFile) -> io::Result<Option<Status>> {
     Ok(statuses(file, file.own().cloned())?.pop().map(|(_, status)| status))
 }
 
-/// Refuses a witness, and a machine beside which the old cluster could go on.
+/// Refuses a witness, and a machine beside which the old cluster could keep running.
 fn check_alone(file: &ConfigFile) -> io::Result<()> {
     if file.own().is_none_or(|own| own.witness) {
         return Err(io::Error::other("this machine holds no data: run this command on a server"));
@@ -184,7 +184,7 @@ fn check_alone(file: &ConfigFile) -> io::Result<()> {
     let running = statuses(file, others)?.into_iter().find(|(_, it)| it.role != RoleName::Blank);
     running.map_or(Ok(()), |(machine, _)| {
         Err(io::Error::other(format!(
-            "the node of {} still runs, and could go on as a second cluster; nothing was changed. Stop \
+            "the node of {} still runs, and could keep running as a second cluster; nothing was changed. Stop \
              it first, as with `systemctl stop coracle`",
             machine.name
         )))

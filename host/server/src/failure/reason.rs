@@ -18,7 +18,7 @@ pub enum Reason {
     BadResponse,
     /// The cluster runs another service or state machine.
     OtherService,
-    /// The cluster has forgotten the client's session, or was formed anew. A new command can succeed.
+    /// The cluster has forgotten the client's session, or was formed again. A new command can succeed.
     SessionLost,
     /// The member of this handle has ended.
     Ended,
