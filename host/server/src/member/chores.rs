@@ -3,6 +3,7 @@
 pub mod beacon;
 pub mod founder;
 pub mod full_disk;
+pub mod greetings;
 pub mod joining;
 pub mod long_log;
 pub mod moving;
@@ -28,6 +29,7 @@ use crate::settings::Settings;
 use beacon::Beacons;
 use founder::Founder;
 use full_disk::FullDisk;
+use greetings::Greetings;
 use joining::Joining;
 use long_log::LongLog;
 use moving::{Moving, hello};
@@ -47,6 +49,7 @@ pub struct Chores {
     beacons: Beacons,
     fitting: Fitting,
     full_disk: FullDisk,
+    greetings: Greetings,
     long_log: LongLog,
     removal: Removal,
     witnesses: Witnesses,
@@ -70,6 +73,7 @@ impl Chores {
             beacons: Beacons::new(settings),
             fitting: Fitting::new(settings.tables, inquiries.clone()),
             full_disk: FullDisk::new(settings.timing, inquiries.clone()),
+            greetings: Greetings::new(settings.timing.heartbeat),
             long_log: LongLog::new(settings.log_bytes, inquiries.clone()),
             removal: Removal::new(settings, roster.listen, inquiries.clone()),
         }
@@ -111,11 +115,10 @@ impl<M: ThreadMachine> Member<M> {
         let other = chores.other_cluster.take_sender();
         chores.founder.update(node, other, &mut chores.moving, network, now)?;
         let is_asking = chores.joining.is_asking();
-        let mut greeted = Vec::new();
         match chores.removal.update(node, contacts, is_asking, now) {
             Some(Finding::Removed) => self.end = Some(End::Removed),
             Some(Finding::NotRemoved(listing)) => {
-                greeted = chores.moving.on_listing(node, &listing, contacts, network);
+                let mut greeted = chores.moving.on_listing(node, &listing, contacts, network);
                 for (id, address) in &mut greeted {
                     if listing.told.contains_key(id) {
                         contacts.confirm(*id, *address, now);
@@ -124,6 +127,7 @@ impl<M: ThreadMachine> Member<M> {
                         *address = told;
                     }
                 }
+                chores.greetings.start(greeted, now);
             }
             None => {}
         }
@@ -137,7 +141,7 @@ impl<M: ThreadMachine> Member<M> {
         if !node.raft().is_receiving_snapshot() {
             node.storage_mut().discard_staged();
         }
-        for (id, address) in greeted {
+        for (id, address) in chores.greetings.poll(node.raft().leader().is_some(), now) {
             if let Some(length) = hello(&self.node, id, &mut self.outgoing) {
                 self.send_outgoing(Addressee { id: Some(id), at: address.into() }, length, out);
             }
@@ -150,8 +154,12 @@ impl<M: ThreadMachine> Member<M> {
         }
         self.chores_due = if self.update_guards() { now } else { self.contacts.deadline() };
         self.send_inquiries(out);
-        let due =
-            [self.journal.deadline(), self.inquiries.deadline(), self.chores.beacons.deadline()];
+        let due = [
+            self.journal.deadline(),
+            self.inquiries.deadline(),
+            self.chores.beacons.deadline(),
+            self.chores.greetings.deadline(),
+        ];
         self.chores_due = due.into_iter().flatten().fold(self.chores_due, Ticks::min);
         self.chores_at = now.plus(INTERVAL).min(self.chores_due);
         Ok(())

@@ -53,6 +53,16 @@ fn seeds_that_have_found_faults_with_bad_disks_keep_every_promise() {
 }
 
 #[test]
+fn seeds_that_have_found_faults_with_new_addresses_keep_every_promise() {
+    let large = Choice { with: vec![Dimension::LargeStores], without: vec![Dimension::NoDisks] };
+    for seed in [27_010_101_060, 27_010_102_569, 27_010_102_772] {
+        let verdict = run(seed, &large, Trace::Off).verdict;
+        let choice = "--with large-stores --without no-disks";
+        assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace {choice}");
+    }
+}
+
+#[test]
 fn a_seed_gives_the_same_run_with_and_without_a_trace() {
     for seed in 12..16 {
         let [one, other] =

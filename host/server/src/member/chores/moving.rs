@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use coracle::message::{HELLO_PADDING, Hello, Message};
 use coracle::wire::{self, Header, Introduction, Route};
 use coracle::{
-    Address, Change, Epoch, Incarnation, Member, MemberId, NodeId, Nonce, Part, RoleName, Sizes,
-    StateMachine, Ticks,
+    Address, Change, Epoch, Incarnation, Index, Member, MemberId, NodeId, Nonce, Part, RoleName,
+    Sizes, StateMachine, Ticks,
 };
 use log::{debug, info};
 
@@ -34,6 +34,8 @@ pub struct Moving {
     is_placed: bool,
     /// The last address that the log stated and this machine had.
     was_here: Option<SocketAddr>,
+    /// The last configuration that `was_here` was checked against.
+    checked: Index,
     /// Looks up again the name that it advertises.
     names: Names,
     look_at: Ticks,
@@ -61,6 +63,7 @@ impl Moving {
             inquiries: inquiries.clone(),
             address,
             was_here: None,
+            checked: Index::ZERO,
             names: Names::new(roster.listen, inquiries.clone()),
             look_at: Ticks(0),
             look_up_at: LOOK_UP_INTERVAL,
@@ -98,6 +101,7 @@ impl Moving {
         network: &dyn Network,
         now: Ticks,
     ) {
+        self.note_placement(node, network);
         if now >= self.look_at {
             self.look_at = now.plus(INTERVAL);
             self.look_up(now);
@@ -112,6 +116,19 @@ impl Moving {
             self.own.rename(found);
         }
         self.report.poll();
+    }
+
+    /// Checks an operator's address as soon as it is listed, so that even an early move is noticed.
+    fn note_placement<M: StateMachine>(&mut self, node: &HostNode<M>, network: &dyn Network) {
+        let configuration = node.raft().configuration();
+        if self.is_placed
+            && std::mem::replace(&mut self.checked, configuration.index) != configuration.index
+            && let Some(stated) =
+                configuration.find(node.raft().member()).and_then(|it| place(&it.address))
+            && self.own.is_still(stated, network)
+        {
+            self.was_here = Some(stated);
+        }
     }
 
     /// Announces the new address of a member that hears no leader. Returns the members to send a
