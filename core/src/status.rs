@@ -42,7 +42,8 @@ pub enum Condition {
     /// The node holds no data. It is waiting for all other nodes, or for a leader to add it.
     Blank,
     /// The node is in an epoch, but its role is not committed yet, or a membership change is in
-    /// progress. In a rolling restart, wait until each node is ready.
+    /// progress, or it has not reached its leader since it started, or it is receiving a snapshot.
+    /// In a rolling restart, wait until each node is ready.
     CatchingUp,
     /// A committed configuration lists the node in its role.
     Ready,

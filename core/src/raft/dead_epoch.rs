@@ -13,7 +13,7 @@ use rand_core::Rng;
 use super::formation::REPEATS;
 use super::link::Owed;
 use super::role::Role;
-use super::{Raft, nonzero};
+use super::{NOT_STATED, Raft, nonzero};
 use crate::configuration::{Member, Part};
 use crate::log::{EntryKind, Memory};
 use crate::message::{HelloReply, Standing};
@@ -266,6 +266,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             // A witness has no configuration, so having a leader is its only sign of membership.
             _ if self.is_witness && !is_alone => Condition::Ready,
             _ if is_alone && self.has_lost_majority() => Condition::Hopeless,
+            Role::Follower(_) if !is_alone && self.is_far_behind() => Condition::CatchingUp,
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Leader(_)
                 if is_settled && !self.quorums.is_joint && is_what_it_will_be =>
             {
@@ -275,6 +276,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 Condition::CatchingUp
             }
         }
+    }
+
+    /// Whether a follower is receiving a snapshot, or has not reached its leader's commit index since
+    /// it started. The usual lag under load does not count.
+    fn is_far_behind(&self) -> bool {
+        let lags = self.stated != NOT_STATED && self.stated > self.commit;
+        self.is_gathering() || lags && !self.has_taken_part
     }
 
     /// Whether this node holds data that a client may have seen: a command, or state built from

@@ -1,5 +1,6 @@
 //! A store many times the size of the log: snapshots in proportion to it, and a long log on disk.
 
+use coracle::Condition;
 use coracle_product::{Sim, Spec};
 use coracle_store::Change;
 
@@ -32,6 +33,12 @@ fn a_follower_that_is_down_costs_no_snapshots_and_catches_up_later() {
         assert!((2..=4).contains(&taken), "{taken} snapshots");
 
         sim.start(follower);
+        sim.until("it has the state", || {
+            let now = status(sim, follower);
+            let has_state = now.counters.snapshots_installed > 0;
+            assert!(has_state || now.leader.is_none() || now.condition == Condition::CatchingUp);
+            has_state
+        });
         until_settled(sim);
         let counters = status(sim, follower).counters;
         assert_eq!((counters.snapshots_installed, counters.snapshots_saved), (1, 0));
