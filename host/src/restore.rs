@@ -125,12 +125,15 @@ Stop all nodes of the old cluster. Then start this machine's node. Run `coracle 
     }
     let key = file.and_then(|file| file.key_file.as_deref());
     let key = key.map(|path| format!(" --key-file {}", quote(path))).unwrap_or_default();
+    let limits = limits
+        .map(|Capacity { keys, bytes }| format!(" --store-keys {keys} --store-bytes {bytes}"))
+        .unwrap_or_default();
     write!(
         text,
         "
 Stop all nodes of the old cluster. Then start this node, at any address:
   \
-         coracle node --no-console --id {id} --listen HOST:PORT --data-dir {}{key}
+         coracle node --no-console --id {id} --listen HOST:PORT --data-dir {}{key}{limits}
 \
          Start the other nodes with empty directories and --join HOST:PORT. If the old cluster had a \
          key, give every node --key-file.",
