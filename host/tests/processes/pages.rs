@@ -59,6 +59,7 @@ const LONG: &[(&str, &str)] = &[
     ("cargo test -p coracle-host --test udp everything_at_once -- --ignored --nocapture", "chaos"),
     ("cargo test-udp", "processes"),
     ("tests/bench/figures --write", BY_HAND),
+    ("tests/bench/growth --only 60MB,600MB,small,2GiB", BY_HAND),
     ("tests/bench/http --grpc --seconds 3 --rounds 5 --write", BY_HAND),
     ("tests/bench/http --grpc --weeks 6", BY_HAND),
     ("tests/bench/http --write", BY_HAND),
