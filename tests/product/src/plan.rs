@@ -129,8 +129,8 @@ impl Dimension {
             Self::Profiles | Self::SlowDisks | Self::Upgrades | Self::Recoveries => 150,
             Self::Takeovers | Self::Roles | Self::Disasters | Self::Backups => 250,
             Self::SlowStarts | Self::Outgrowth | Self::Reluctance | Self::Ledger => 250,
-            Self::SlowCommands | Self::LargeStores => 200,
-            Self::LongElections | Self::Retuning => 50,
+            Self::SlowCommands => 200,
+            Self::LargeStores | Self::LongElections | Self::Retuning => 50,
         }
     }
 }

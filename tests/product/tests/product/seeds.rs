@@ -3,7 +3,7 @@
 use coracle_product::{Choice, Dimension, Trace, locks, run};
 
 /// The dimensions that would change the runs of the seeds named below.
-const LATER: [Dimension; 11] = [
+const LATER: [Dimension; 12] = [
     Dimension::Takeovers,
     Dimension::Roles,
     Dimension::Disasters,
@@ -15,9 +15,10 @@ const LATER: [Dimension; 11] = [
     Dimension::Retuning,
     Dimension::Reluctance,
     Dimension::Ledger,
+    Dimension::SlowCommands,
 ];
 const WITHOUT_LATER: &str = "--without takeovers,roles,disasters,copies,backups,\
-    slow-starts,long-elections,outgrowth,retuning,reluctance,ledger";
+    slow-starts,long-elections,outgrowth,retuning,reluctance,ledger,slow-commands";
 
 #[test]
 fn the_first_seeds_keep_every_promise() {
