@@ -46,11 +46,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// count only until the log is nearly full, unless the leader waits for one.
     fn kept_for_followers(&self, leader: &Leader<N>, most: Index) -> Index {
         let base = self.log.base().index;
-        let is_patient = !self.is_nearly_full() || self.is_waiting_for_follower();
+        let (has_room, is_waiting) = (!self.is_nearly_full(), self.is_waiting_for_follower());
         let needed = self.servers(leader).filter_map(|progress| {
             let is_heard = self.is_recent(progress.heard_at);
-            let is_awaited =
-                is_patient && (!self.is_nearly_full() || self.now < progress.wait.until);
+            let is_awaited = has_room || is_waiting && self.now < progress.wait.until;
             match progress.catch_up {
                 CatchUp::Log if is_heard || is_awaited => Some(progress.matched),
                 CatchUp::Sending(chunks) if is_heard || is_awaited => Some(chunks.name.last.index),

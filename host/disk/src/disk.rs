@@ -262,7 +262,7 @@ impl<F: Files> Disk<F> {
     }
 
     /// Whether the directory had a long log when it was opened. Its node must then be started with
-    /// [`Recovered::empty_raft`] and [`Recovered::replay`], as [`start_node`](Disk::start_node) does.
+    /// [`raft`](Self::raft) and [`Recovered::replay`], as [`start_node`](Disk::start_node) does.
     #[must_use]
     pub const fn needs_replay(&self) -> bool {
         self.was_long

@@ -67,26 +67,40 @@ impl<F: Files> Disk<F> {
         let identity = Identity::new(options.cluster, options.id);
         let opened = Self::open(files, identity, disk_options, wake);
         let (disk, recovered) = opened.map_err(StartError::Disk)?;
-        let needs_replay = disk.needs_replay();
-        let raft: Result<RaftOf<P, MEMBERS>, _> = if needs_replay {
-            recovered.empty_raft(options, others, parts)
-        } else {
-            recovered.raft(options, others, parts)
-        };
+        let raft: Result<RaftOf<P, MEMBERS>, _> = disk.raft(&recovered, options, others, parts);
         let fail = |error| StartError::Raft { directory: directory.clone(), error };
         let raft = raft.map_err(fail)?;
         let contents = recovered.snapshot.as_ref().map(|kept| disk.reader(kept)).transpose();
         let contents = contents.map_err(StartError::Disk)?;
-        let mut node = Node::new(raft, disk, machine);
+        let mut node: Node<P, MEMBERS, SESSIONS, PENDING> = Node::new(raft, disk, machine);
         if let Some(mut contents) = contents
             && node.restore(&mut contents).is_err()
         {
             return Err(contents.into_error());
         }
-        if needs_replay {
+        if node.storage().needs_replay() {
             recovered.replay(&mut node).map_err(fail)?;
         }
         Ok(node)
+    }
+
+    /// Like [`Recovered::raft`], but loads no entries if the disk [needs a replay](Self::needs_replay).
+    /// Restore the snapshot then, and call [`Recovered::replay`].
+    ///
+    /// # Errors
+    /// [`RaftError`]. Nothing has changed.
+    pub fn raft<M: Memory, R: Rng, S: Seal, const N: usize>(
+        &self,
+        recovered: &Recovered,
+        options: &NodeOptions,
+        others: &[NodeId],
+        parts: (M, R, S),
+    ) -> Result<Raft<M, R, S, N>, RaftError> {
+        if self.needs_replay() {
+            recovered.empty_raft(options, others, parts)
+        } else {
+            recovered.raft(options, others, parts)
+        }
     }
 
     /// Tells a node which writes have become durable, and whether its snapshot was saved. Also
@@ -119,7 +133,7 @@ impl<F: Files> Disk<F> {
 impl Recovered {
     /// Creates a [`Raft`] from the stored state, or a new one if nothing was ever acknowledged.
     /// This is for storages that wrap a [`Disk`]. If there is a snapshot, call
-    /// [`coracle::Node::restore`] next.
+    /// [`coracle::Node::restore`] next. A directory that may have a long log needs [`Disk::raft`].
     ///
     /// # Errors
     /// [`RaftError`]. Nothing has changed.
@@ -134,12 +148,7 @@ impl Recovered {
         Ok(raft)
     }
 
-    /// Like [`raft`](Self::raft), but loads no entries. This is for a disk that
-    /// [needs a replay](Disk::needs_replay): restore the snapshot, and call [`replay`](Self::replay).
-    ///
-    /// # Errors
-    /// [`RaftError`]. Nothing has changed.
-    pub fn empty_raft<M: Memory, R: Rng, S: Seal, const N: usize>(
+    fn empty_raft<M: Memory, R: Rng, S: Seal, const N: usize>(
         &self,
         options: &NodeOptions,
         others: &[NodeId],

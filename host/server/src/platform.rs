@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use coracle::{
-    Buffers, Client, ClientOptions, ClusterId, Node, NodeId, Options, Platform, Raft, Server, Slot,
-    Source, StateMachine, Ticks,
+    Buffers, Client, ClientOptions, ClusterId, Node, Platform, Raft, Server, Slot, Source,
+    StateMachine, Ticks,
 };
-use coracle_disk::{RaftError, Recovered};
+use coracle_disk::Recovered;
 use getrandom::SysRng;
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
@@ -48,21 +48,6 @@ pub type HostClient =
 pub trait ThreadMachine: StateMachine<Response: Send> + Send + 'static {}
 
 impl<M: StateMachine<Response: Send> + Send + 'static> ThreadMachine for M {}
-
-/// Creates the protocol state of a directory. A long log is left to [`restore_stored`].
-pub fn stored_raft(
-    storage: &HostStorage,
-    recovered: &Recovered,
-    (options, others): (&Options, &[NodeId]),
-    (memory, random): (Memory, ChaCha8Rng),
-) -> Result<HostRaft, RaftError> {
-    let parts = (memory, random, FastChecksum);
-    if storage.needs_replay() {
-        recovered.empty_raft(options, others, parts)
-    } else {
-        recovered.raft(options, others, parts)
-    }
-}
 
 /// Restores the directory's snapshot, if there is one, and replays a long log. Returns whether the
 /// state machine has read all of the snapshot.

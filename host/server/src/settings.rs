@@ -16,13 +16,14 @@ use rand_core::SeedableRng;
 
 use crate::address::roster::Roster;
 use crate::address::{Own, encode, known_servers};
+use crate::datagram::seal::FastChecksum;
 use crate::environment::{Environment, Network};
 use crate::guards::fault::Fault;
 use crate::guards::name::Name;
 use crate::guards::verifier::Verifier;
 use crate::keys::keyring::Keyring;
 use crate::limits::{COMMAND_BYTES, DATAGRAM_BYTES, MAX_PENDING, RESPONSE_BYTES};
-use crate::platform::{CLUSTER, HostNode, HostRaft, Memory, restore_stored, stored_raft};
+use crate::platform::{CLUSTER, HostNode, HostRaft, Memory, restore_stored};
 use crate::storage::{self, HostStorage};
 
 /// A member's options, except for its identity, socket and state machine.
@@ -315,7 +316,7 @@ pub fn raft(
     (memory, random): (Memory, ChaCha8Rng),
 ) -> io::Result<HostRaft> {
     let size = (memory.bytes().len(), memory.slots().len());
-    let raft = stored_raft(storage, recovered, (options, others), (memory, random));
+    let raft = storage.raft(recovered, options, others, (memory, random, FastChecksum));
     raft.map_err(|error| match error {
         RaftError::Setup(error @ SetupError::LogShrunk) => {
             let (bytes, entries) = storage::log_needed(recovered, size);

@@ -13,11 +13,12 @@ use coracle::{
 };
 use coracle_disk::{Identity, RaftError, ReadOnly, Recovered, StartError, walk};
 
+use crate::datagram::seal::FastChecksum;
 use crate::datagram::traffic::Traffic;
 use crate::failure::Failure;
 use crate::failure::refusals::found_error;
 use crate::limits::DATAGRAM_BYTES;
-use crate::platform::{HostNode, random, restore_stored, stored_raft};
+use crate::platform::{HostNode, random, restore_stored};
 use crate::settings::{Settings, memory};
 use crate::storage::{HostStorage, log_needed, members, stated_log};
 use owner::Owner;
@@ -137,7 +138,12 @@ pub fn survivor<M: StateMachine>(
     check_entries(path, &recovered, &machine)?;
     let options = options(identity, address);
     let start = |(bytes, entries)| -> io::Result<_> {
-        Ok(stored_raft(&storage, &recovered, (&options, &[]), (memory(bytes, entries), random()?)))
+        Ok(storage.raft(
+            &recovered,
+            &options,
+            &[],
+            (memory(bytes, entries), random()?, FastChecksum),
+        ))
     };
     let size = survivor_log(&recovered);
     let raft = match start(size)? {

@@ -251,12 +251,7 @@ pub(crate) fn recover(spec: &Spec, mut host: Host) -> io::Result<()> {
         vec![0; spec.log.0].into_boxed_slice(),
         vec![Slot::ZERO; spec.log.1].into_boxed_slice(),
     );
-    let (parts, needs_replay) = ((log, random, FastChecksum), storage.needs_replay());
-    let raft = if needs_replay {
-        stored.empty_raft(&options, &[], parts)
-    } else {
-        stored.raft(&options, &[], parts)
-    };
+    let raft = storage.raft(&stored, &options, &[], (log, random, FastChecksum));
     let raft = raft.map_err(io::Error::other)?;
     let store = Store::new(Number::default(), spec.capacity);
     let mut node: Box<HostNode<Store>> = Box::new(Node::new(raft, storage, store));
@@ -264,7 +259,7 @@ pub(crate) fn recover(spec: &Spec, mut host: Host) -> io::Result<()> {
         let mut contents = disk.contents(kept).map_err(io::Error::other)?;
         node.restore(&mut contents).map_err(|error| io::Error::other(format!("{error:?}")))?;
     }
-    if needs_replay {
+    if node.storage().needs_replay() {
         stored.replay(&mut node).map_err(io::Error::other)?;
     }
     node.found_alone().map(drop).map_err(|error| io::Error::other(error.to_string()))

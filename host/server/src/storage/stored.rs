@@ -2,8 +2,9 @@
 
 use std::io;
 
-use coracle::{EntryKind, Index, LogSize, Member, Members};
-use coracle_disk::{Recovered, SnapshotReader, walk};
+use coracle::{EntryKind, Index, LogSize, Member, Members, Memory, NodeId, Options, Raft, Seal};
+use coracle_disk::{RaftError, Recovered, SnapshotReader, walk};
+use rand_core::Rng;
 
 use super::HostStorage;
 use super::metered::Metered;
@@ -46,6 +47,25 @@ pub fn log_needed(recovered: &Recovered, (bytes, entries): (usize, usize)) -> (u
 }
 
 impl HostStorage {
+    /// Creates the protocol state from what was recovered; see [`Disk::raft`](coracle_disk::Disk::raft).
+    ///
+    /// # Errors
+    /// [`RaftError`]. Nothing has changed.
+    pub fn raft<M: Memory, R: Rng, S: Seal, const N: usize>(
+        &self,
+        recovered: &Recovered,
+        options: &Options,
+        others: &[NodeId],
+        parts: (M, R, S),
+    ) -> Result<Raft<M, R, S, N>, RaftError> {
+        match self {
+            Self::Disk(timed) => timed.disk.raft(recovered, options, others, parts),
+            Self::Memory(_) | Self::Background(_) | Self::Witness(_) => {
+                recovered.raft(options, others, parts)
+            }
+        }
+    }
+
     /// Opens the directory's snapshot, if there is one.
     pub(crate) fn stored_snapshot(
         &self,

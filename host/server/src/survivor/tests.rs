@@ -8,7 +8,6 @@ use coracle_disk::{Batch, Directory, Medium};
 use tempfile::TempDir;
 
 use super::*;
-use crate::datagram::seal::FastChecksum;
 use crate::platform::CLUSTER;
 
 /// Adds up bytes. Its snapshot has `WIDTH` bytes.
