@@ -208,6 +208,56 @@ fn a_node_starts_from_a_log_that_is_far_longer_than_its_memory() {
     std::fs::remove_dir_all(&path).unwrap();
 }
 
+/// Restores the snapshots of `Count`, but cannot decode its commands.
+struct Stranger(Count<BALLAST>);
+
+impl StateMachine for Stranger {
+    type Command<'a> = bool;
+    type Response = ();
+    type Query = ();
+    type Answer<'a> = ();
+
+    fn apply(&mut self, _: bool) {}
+
+    fn query(&self, (): &()) {}
+
+    fn snapshot<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
+        self.0.snapshot(sink)
+    }
+
+    fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot> {
+        self.0.restore(source)
+    }
+}
+
+impl Platform for Stranger {
+    type Memory = Array<2048, 64>;
+    type Random = Xoshiro256PlusPlus;
+    type Seal = Checksum;
+    type Storage = Disk<Directory>;
+    type Machine = Self;
+    type Address = u8;
+}
+
+#[test]
+fn a_long_log_that_cannot_be_applied_is_refused_and_kept() {
+    let path = place("stranger");
+    let mut node = start::<BALLAST>(&path, &options()).unwrap();
+    node.storage_mut().allow_long_log(2048);
+    count_to(&mut node, 0, 1000);
+    drop(node);
+    let found = Recovered::read(&ReadOnly::look(&path).unwrap()).unwrap();
+    let first = found.snapshot.unwrap().applied.index.next();
+
+    let parts = (Array::zeroed(), Xoshiro256PlusPlus::seed_from_u64(3), Checksum);
+    let started: Result<Node<Stranger, 1, 1, 1>, _> =
+        Disk::start_node(&path, (&options(), &[]), parts, Stranger(Count(0)), || ());
+    let error = started.map(drop).unwrap_err().to_string();
+    assert!(error.contains(&format!("cannot apply entry {first},")), "{error}");
+    count_to(&mut start::<BALLAST>(&path, &options()).unwrap(), 1000, 1001);
+    std::fs::remove_dir_all(&path).unwrap();
+}
+
 #[test]
 fn what_keeps_a_node_from_starting_is_said_with_its_place() {
     let path = place("refused");
