@@ -176,8 +176,8 @@ impl HostStorage {
         }
         if recovered.summary.torn > 0 {
             warn!(
-                "{}: cut {} bytes off the log after index {}: an incomplete record that was never \
-                 confirmed. That is normal after a crash; otherwise check the disk",
+                "{}: cut {} bytes off the log after index {}: an incomplete record, with no sign that \
+                 it was confirmed. That is normal after a crash; otherwise check the disk",
                 path.display(),
                 recovered.summary.torn,
                 recovered.last.index
