@@ -79,6 +79,11 @@ impl View {
         self.line.iter().any(|it| it == machine)
     }
 
+    /// The queue without the machines in maintenance, which stay in it until their agents notice.
+    pub fn ready(&self) -> impl Iterator<Item = &str> {
+        self.line.iter().filter(|it| !self.drained.contains(*it)).map(String::as_str)
+    }
+
     /// A machine in the queue that has not confirmed the start or end of the service's maintenance.
     #[must_use]
     pub fn unaware_of_maintenance(&self) -> Option<&str> {

@@ -137,7 +137,7 @@ fn await_handover(client: &mut Client, machine: &str) -> Result<(), u8> {
         let is_leaving = |view: &View| {
             let is_stopping =
                 view.reports.get(machine).is_some_and(|it| it.state == State::Stopping);
-            is_stopping || !view.is_paused && view.line.iter().any(|other| other != machine)
+            is_stopping || !view.is_paused && view.ready().any(|other| other != machine)
         };
         if !views.values().any(is_leaving) {
             for name in views.keys() {

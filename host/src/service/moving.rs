@@ -50,12 +50,11 @@ fn target<'a>(name: &str, view: &'a View, to: Option<&'a str>) -> Result<&'a str
     let others = summary.machines.iter().filter(|it| Some(&*it.name) != view.holder());
     let others: Vec<_> = others.map(|machine| format!("; {machine}")).collect();
     let Some(to) = to else {
-        let next = view.line.iter().find(|machine| Some(machine.as_str()) != view.holder());
-        let none = || format!("no other machine is ready{}", others.concat());
-        return next.map(String::as_str).ok_or_else(none);
+        let next = view.ready().find(|&machine| Some(machine) != view.holder());
+        return next.ok_or_else(|| format!("no other machine is ready{}", others.concat()));
     };
     match summary.machines.iter().find(|it| it.name == to) {
-        Some(_) if view.is_in_line(to) => Ok(to),
+        Some(_) if view.holder() == Some(to) || view.ready().any(|it| it == to) => Ok(to),
         Some(machine) => Err(machine.to_string().replacen(':', " is not ready:", 1)),
         None => Err(format!("{name} is not defined on {to}{}", others.concat())),
     }
@@ -80,7 +79,7 @@ fn wait(client: &mut Client, name: &str, to: &str, earlier: u64) -> Option<Resul
         if turn.is_some_and(|report| report.state == State::Running && is_well(report.health)) {
             return Some(Ok(()));
         }
-        if turn.is_none() && !view.is_in_line(to) {
+        if turn.is_none() && !view.ready().any(|it| it == to) {
             return Some(Err("it is no longer ready".to_owned()));
         }
     }

@@ -129,10 +129,13 @@ impl Placement {
         between.max_by_key(|(_, report)| report.token).map(|(name, it)| departure(name, it))
     }
 
-    /// The other machines behind this one. Those ahead of a holder are gone.
+    /// The ready machines behind this one. Those ahead of a holder are gone.
     fn behind(&self) -> impl Iterator<Item = &str> {
-        let line = self.view.iter().flat_map(|view| &view.line).map(String::as_str);
-        line.skip_while(|it| *it != self.machine).filter(|it| *it != self.machine)
+        self.view.iter().flat_map(|view| {
+            let line = view.line.iter().skip_while(|it| **it != self.machine);
+            let others = line.filter(|it| **it != self.machine && !view.drained.contains(*it));
+            others.map(String::as_str)
+        })
     }
 
     fn ordered_target(&self) -> Option<&str> {

@@ -285,6 +285,18 @@ fn a_machine_in_maintenance_hands_over_once_another_is_ready() {
 }
 
 #[test]
+fn a_holder_keeps_the_service_from_a_machine_in_maintenance_that_is_still_in_line() {
+    let both = View { drained: ["a".into(), "b".into()].into(), ..line(&["b", "a"]) };
+    let order = Some(Order { id: 1, to: "a".into() });
+    let ordered = View { drained: ["a".into()].into(), order, ..line(&["b", "a"]) };
+    for view in [both, ordered] {
+        let mut bench = Bench::running(json!({}));
+        bench.handle(Event::View(view));
+        assert_eq!(bench.settle(), []);
+    }
+}
+
+#[test]
 fn a_service_in_maintenance_is_left_alone_but_still_needs_its_lock() {
     let mut bench = Bench::running(json!({}));
     bench.handle(Event::View(View { is_paused: true, ..line(&["b", "a"]) }));

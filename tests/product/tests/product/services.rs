@@ -126,6 +126,23 @@ fn the_service_fails_back_after_the_delay_and_avoids_a_machine_in_maintenance() 
 }
 
 #[test]
+fn a_service_keeps_running_when_all_machines_enter_maintenance_in_quick_succession() {
+    Sim::test(|sim| {
+        let (world, servers) = start(sim, 0, 2, &shop(Some(10_000), true));
+        let holder = settle(sim, &servers);
+        let (holder, standby) = (&servers[holder], &servers[1 - holder]);
+        let starts = world.starts.get();
+        standby.suspend_agent(Duration::from_secs(2));
+        for server in [standby, holder] {
+            commit(sim, &changes::drain(&server.name(), true));
+        }
+        sim.sleep(Duration::from_secs(30));
+        until_serves(sim, holder);
+        assert_eq!(world.starts.get(), starts);
+    });
+}
+
+#[test]
 fn a_service_may_be_stopped_by_hand_once_its_agents_have_confirmed_maintenance() {
     Sim::test(|sim| {
         let (world, servers) = start(sim, 0, 2, &shop(Some(10_000), true));
