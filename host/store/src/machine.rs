@@ -356,7 +356,6 @@ impl StateMachine for Store {
     }
 
     fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot> {
-        let restored = snapshot::read(&mut Counted::source(source, self.observer.as_ref()));
         let mut history = std::mem::take(&mut self.history);
         history.interrupt(self.era.moment().index.0);
         let (init, configured, small) = (self.init, self.configured, self.small);
@@ -366,7 +365,8 @@ impl StateMachine for Store {
         let (observer, empty) = (self.observer.take(), Self::new(init, configured));
         *self =
             Self { era, history, exports, receipts, small, observer, memory: self.memory, ..empty };
-        let thawed = restored?;
+        // The old keys are freed by now, so the two states never take memory together.
+        let thawed = snapshot::read(&mut Counted::source(source, self.observer.as_ref()))?;
         self.function = thawed.function;
         self.records = thawed.records;
         self.uploads = thawed.uploads;
