@@ -282,7 +282,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// it started. The usual lag under load does not count.
     fn is_far_behind(&self) -> bool {
         let lags = self.stated != NOT_STATED && self.stated > self.commit;
-        self.is_gathering() || lags && !self.has_taken_part
+        self.is_receiving_snapshot() || lags && !self.has_taken_part
     }
 
     /// Whether this node holds data that a client may have seen: a command, or state built from
