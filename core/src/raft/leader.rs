@@ -104,6 +104,18 @@ impl<const N: usize> Leader<N> {
         self.progress.iter().filter_map(|progress| progress.timer.round_trip()).max()
     }
 
+    /// The followers whose round trip has been measured.
+    #[cold]
+    pub(crate) fn timed(&self) -> PeerSet {
+        let mut timed = PeerSet::EMPTY;
+        for (peer, progress) in self.progress.iter().enumerate() {
+            if progress.timer.round_trip().is_some() {
+                timed.insert(peer);
+            }
+        }
+        timed
+    }
+
     /// The followers heard at or after `since`.
     pub(crate) fn heard_since(&self, since: Ticks) -> PeerSet {
         let mut heard = PeerSet::EMPTY;

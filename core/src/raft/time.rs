@@ -160,9 +160,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Checks that a quorum still responds, then runs the leader's other timers.
     fn on_leader_time(&mut self) {
         let Role::Leader(leader) = &mut self.role else { return };
+        // On a slow network, replies may be further apart than an election timeout.
+        let span = self.options.timing.election_min.max(self.broadcast);
+        if leader.quorum_at > self.now.plus(span) && self.quorums.has_quorum(leader.timed()) {
+            // The first check allows for the duration of the election, which a hung disk inflates.
+            leader.quorum_at = self.now.plus(span);
+        }
         if self.now >= leader.quorum_at {
-            // On a slow network, replies may be further apart than an election timeout.
-            let span = self.options.timing.election_min.max(self.broadcast);
             leader.quorum_at = self.now.plus(span);
             let since = self.now.since(span);
             // A silent follower may have restarted and forgotten our tag.

@@ -64,6 +64,14 @@ fn seeds_that_have_found_faults_with_new_addresses_keep_every_promise() {
 }
 
 #[test]
+fn seeds_that_have_found_a_wrong_status_keep_every_promise() {
+    for seed in [27_010_500_394, 27_010_501_575] {
+        let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
+        assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");
+    }
+}
+
+#[test]
 fn a_seed_gives_the_same_run_with_and_without_a_trace() {
     for seed in 12..16 {
         let [one, other] =
