@@ -178,6 +178,8 @@ pub(super) fn fill_store(run: &Rc<Run>) {
         return;
     }
     let mut client = run.client_of(&run.members());
+    // A cluster that has formed anew is back at level 1, which has a fixed capacity.
+    run.persist("raising the level", || client.need_versions());
     let key = |number: usize| format!("ballast/{number}");
     let mut is_full = |number: &usize| {
         let change = coracle_store::Change::new().set(key(*number), [b'x'; 900]);

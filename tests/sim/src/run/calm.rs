@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use coracle::{Condition, Epoch, Index, Term};
+use coracle::{Condition, Epoch, Index, RoleName, Term};
 
 use super::{Event, Outcome, Run, outgrow, rollback};
 use crate::clock::TRUE_RATE;
@@ -14,7 +14,7 @@ use crate::plan::Tables;
 use crate::queue::Micros;
 
 /// State tracked since the faults stopped.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Calm {
     term: Term,
     /// The lagging nodes' total progress at the last check, and the number of checks.
@@ -25,6 +25,10 @@ pub(super) struct Calm {
     /// When a node last knew of a leader, and how often the wait for a new one was extended.
     followed_at: Micros,
     waits: u32,
+    /// Whether the election has had more time after a split vote.
+    has_retried: bool,
+    /// Whether two nodes have been candidates in one term.
+    has_split: bool,
 }
 
 impl Run {
@@ -33,8 +37,7 @@ impl Run {
         self.note(|| "the faults stop".to_owned());
         let term = self.highest_term();
         self.led_since = self.queue.now();
-        self.calm =
-            Some(Calm { term, seen: 0, looks: 0, tours: 0, followed_at: Micros(0), waits: 0 });
+        self.calm = Some(Calm { term, ..Calm::default() });
         self.network.weather = self.plan.calm;
         self.network.cut(Partition::Whole, None, self.hosts.len());
         self.network.filters = Filters::default();
@@ -126,12 +129,17 @@ impl Run {
         self.plan.pace().times(if must_meet { 2 * LEADER_WITHIN } else { LEADER_WITHIN })
     }
 
-    /// Notes whether this node knows of a leader.
+    /// Notes whether this node knows of a leader, or competes with another candidate.
     pub(super) fn note_following(&mut self, node: usize) {
-        if let (Some(calm), Some(peer)) = (&mut self.calm, &self.hosts[node].peer)
-            && peer.raft().leader().is_some()
-        {
+        let (Some(calm), Some(peer)) = (&mut self.calm, &self.hosts[node].peer) else { return };
+        if peer.raft().leader().is_some() {
             calm.followed_at = self.queue.now();
+        } else if peer.raft().role() == RoleName::Candidate {
+            let all = self.hosts.iter().filter_map(|host| Some(host.peer.as_ref()?.raft()));
+            let term = peer.raft().hard_state().term;
+            let rivals =
+                all.filter(|it| it.role() == RoleName::Candidate && it.hard_state().term == term);
+            calm.has_split |= rivals.count() > 1;
         }
     }
 
@@ -148,6 +156,20 @@ impl Run {
             self.queue.put_in(span, Event::LeaderDue);
         }
         waits
+    }
+
+    /// Whether the election gets one more try. Yielding makes split votes rare on slow links, but
+    /// cannot rule them out, and one costs as many round trips as an election is allowed.
+    fn retries_split_vote(&mut self) -> bool {
+        let is_due = self.plan.slowness.longest > Micros(0) && self.leader().is_none();
+        let Some(calm) = self.calm.as_mut().filter(|it| is_due && it.has_split && !it.has_retried)
+        else {
+            return false;
+        };
+        calm.has_retried = true;
+        self.counts.add("looks for a leader after a split vote", 1);
+        self.expect();
+        true
     }
 
     /// Schedules the end of the workload, now that there is a leader.
@@ -182,7 +204,7 @@ impl Run {
 
     pub(super) fn on_leader_due(&mut self) -> Verdict {
         self.may_begin = false;
-        if self.waits_for_next_leader() {
+        if self.waits_for_next_leader() || self.retries_split_vote() {
             return Ok(());
         }
         self.expect_silence();

@@ -117,7 +117,14 @@ impl Run {
                 .filter(is_there)
                 .any(|it| it.part == Part::Recruit && may_vote(it, members))
         });
-        ensure(12, !(is_late && waits), || "a recruit gets no vote under steady load".to_owned())
+        // Commands wait for a transfer only for a bounded time, which a saturated link can exceed.
+        let is_saturated =
+            self.network.counts.chunks_squeezed * 10 > self.network.counts.chunks_carried;
+        let has_waited = leader.is_some_and(|it| it.raft().counters().transfers_awaited > 0);
+        let is_too_slow = is_saturated && has_waited;
+        ensure(12, !(is_late && waits) || is_too_slow, || {
+            "a recruit gets no vote under steady load".to_owned()
+        })
     }
 
     pub(super) fn committed(&self) -> Index {
