@@ -32,6 +32,8 @@ pub struct Spec {
     pub has_disk: bool,
     /// A sync takes between half of this and all of it.
     pub sync: Duration,
+    /// How long a snapshot takes, besides its syncs.
+    pub encoding: Duration,
     /// The longest that a start waits for a name server or the directory's lock.
     pub start_delay: Duration,
     pub timing: Timing,
@@ -176,6 +178,7 @@ impl Default for Spec {
             log: (64 << 10, 256),
             window: 8 << 10,
             capacity: STANDARD_CAPACITY,
+            encoding: Duration::ZERO,
             snapshot_bytes: 160 << 20,
             snapshot_chunks: None,
             copies: 1,
@@ -439,7 +442,8 @@ impl Machine {
         let disk = self.disk.borrow();
         if !self.run.is_saving && disk.has_snapshot() {
             self.run.is_saving = true;
-            self.schedule(self.sync_time().times(2), Chore::Snapshot);
+            let time = Micros(self.sync_time().times(2).0 + micros(self.spec.encoding));
+            self.schedule(time, Chore::Snapshot);
         }
         let Some(stepper) = disk.stepper.as_ref().filter(|_| !self.run.is_disk_busy) else {
             return;

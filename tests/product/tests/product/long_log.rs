@@ -47,6 +47,29 @@ fn a_follower_that_is_down_costs_no_snapshots_and_catches_up_later() {
 }
 
 #[test]
+fn a_leader_keeps_office_while_a_slow_snapshot_holds_up_its_log() {
+    Sim::test(|sim| {
+        large_trio(sim);
+        for id in all(sim) {
+            sim.stop(id);
+            sim.configure(id, |spec| spec.encoding = SECOND * 19 / 10);
+            sim.start(id);
+        }
+        until_settled(sim);
+        let leader = until_leader(sim);
+        let (term, follower) = (status(sim, leader).term, leader % 3 + 1);
+        sim.crash(follower);
+        sim.sleep(SECOND);
+        write(sim, 200, 1);
+        // The leader keeps the entries that this follower will need after the snapshot.
+        sim.start(follower);
+        write(sim, 200, 2);
+        until_settled(sim);
+        assert_eq!(status(sim, leader).term, term);
+    });
+}
+
+#[test]
 fn every_acknowledged_write_survives_a_power_failure_at_any_length_of_the_log() {
     Sim::test(|sim| {
         large_trio(sim);
