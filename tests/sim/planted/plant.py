@@ -87,6 +87,10 @@ def check_finder(root: Path, text: str) -> None:
     package, _, options = text.split("\nFound by: ")[1].split("\n")[0].partition(" ")
     if package == "sim":
         return
+    if package.startswith("tests/etcd/"):
+        if not (root / package).exists():
+            raise BugError(f"there is no file `{package}`")
+        return
     if package not in targets(root):
         raise BugError(f"there is no package `{package}`")
     for suite in re.findall(r"--test (\S+)", options):
