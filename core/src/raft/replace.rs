@@ -96,8 +96,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             Standing::In { epoch, .. } => epoch == self.hard.epoch,
             Standing::OtherIds => false,
         };
-        let part = self.part_to_replace(asked.member).filter(|_| may_enter);
-        let Some(part) = part else { return };
+        if !may_enter {
+            // Its next hello must get a reply, or it never learns that its epoch is dead.
+            return self.put_off(asked, self.options.timing.election_max.times(2));
+        }
+        let Some(part) = self.part_to_replace(asked.member) else { return };
         let change = Change::Add {
             member: from,
             sizes: reply.sizes,
@@ -109,7 +112,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 count(&mut self.crowding.times);
                 self.crowding.last = Some(from);
             }
-            self.put_off(asked);
+            self.put_off(asked, self.options.timing.election_min);
         }
     }
 
@@ -195,9 +198,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         !self.hard.incarnation.is_stored() && formation.stored != PeerSet::EMPTY
     }
 
-    /// Delays the next challenge to an incarnation that cannot be added now by an election timeout.
-    fn put_off(&mut self, asked: Question) {
-        let again_at = self.now.plus(self.options.timing.election_min);
+    /// Delays the next challenge to an incarnation that cannot be added now.
+    fn put_off(&mut self, asked: Question, span: Ticks) {
+        let again_at = self.now.plus(span);
         if let Role::Leader(leader) = &mut self.role {
             leader.question = Some(Question { nonce: Nonce(0), again_at, ..asked });
         }
