@@ -107,6 +107,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.owe(peer, Owed::Vote(Granted { asked: request.term, granted }));
     }
 
+    /// Whether this request is exempt from our loyalty: the leader has ordered it, or we have already
+    /// granted it. The reply may have been lost in a restart, which renews the loyalty.
+    pub(super) fn is_free_for(&self, peer: usize, request: &VoteRequest) -> bool {
+        let has_our_vote = |link: &Link| self.hard.vote.is_some_and(|vote| link.is(vote));
+        request.is_handover
+            || request.term == self.hard.term && self.links.get(peer).is_some_and(has_our_vote)
+    }
+
     /// Refuses a vote request. The reply carries our term.
     pub(super) fn refuse_vote(&mut self, peer: usize, request: VoteRequest) {
         self.owe(peer, Owed::Vote(Granted { asked: request.term, granted: false }));

@@ -417,7 +417,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 self.on_pre_vote_reply(peer, *reply);
             }
             // A node that hears a leader ignores even a later term (thesis 4.2.3).
-            Message::Vote(request) if self.hears_leader() && !request.is_handover => {
+            Message::Vote(request) if self.hears_leader() && !self.is_free_for(peer, request) => {
                 self.refuse_vote(peer, *request);
             }
             Message::Vote(request) => {

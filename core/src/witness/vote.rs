@@ -141,9 +141,9 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         }
         let Some(server) = self.servers.get(place) else { return };
         let candidate = MemberId { id: server.id, incarnation: server.incarnation };
-        let granted = is_free
-            && request.term == self.hard.term
-            && self.hard.vote.is_none_or(|vote| vote == candidate)
+        // A vote is repeated in any case, since its reply may have been lost in a restart.
+        let granted = request.term == self.hard.term
+            && self.hard.vote.map_or(is_free, |vote| vote == candidate)
             && request.last >= self.seen;
         if granted && self.hard.vote.is_none() {
             self.hard.vote = Some(candidate);
