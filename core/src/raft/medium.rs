@@ -111,7 +111,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let is_full = self.log.is_pressed() || !self.log.leaves_reserve();
         let is_held_up = saving > Index::ZERO && is_full;
         let is_unwritten = durable < self.log.last().index && durable == self.medium.durable;
-        let is_stuck = (is_unwritten || is_held_up) && saving == self.medium.saving;
+        // The end of a snapshot is progress. Its start is not, for entries that are still unwritten.
+        let is_stuck = if saving == self.medium.saving {
+            is_unwritten || is_held_up
+        } else {
+            is_unwritten && self.medium.saving == Index::ZERO
+        };
         if durable != self.medium.durable {
             self.medium.was_late = self.medium.is_late;
         }

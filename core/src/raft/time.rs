@@ -162,7 +162,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let Role::Leader(leader) = &mut self.role else { return };
         // On a slow network, replies may be further apart than an election timeout.
         let span = self.options.timing.election_min.max(self.broadcast);
-        if leader.quorum_at > self.now.plus(span) && self.quorums.has_quorum(leader.timed()) {
+        let latest = self.now.plus(span.max(self.options.timing.election_max).times(2));
+        if leader.quorum_at > latest && self.quorums.has_quorum(leader.timed()) {
             // The first check allows for the duration of the election, which a hung disk inflates.
             leader.quorum_at = self.now.plus(span);
         }
