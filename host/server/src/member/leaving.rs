@@ -68,12 +68,13 @@ impl Leaving {
         // With slow heartbeats, a lost order would otherwise look like silence.
         let next = now.plus(Ticks(silence.0 / ORDERS));
         if let Some(due) = repeat_at {
-            if now >= *due {
-                node.repeat_transfer();
-                *due = next;
+            if now < *due {
+                return;
             }
-            return;
+            node.repeat_transfer();
+            *due = next;
         }
+        // A transfer that was declined is followed by another, once a voter can succeed.
         match node.transfer(None) {
             Ok(to) => {
                 info!("Node {id} hands leadership over to node {to}: {}", self.reason);
