@@ -59,8 +59,10 @@ impl<M: ThreadMachine> Member<M> {
         // Joining again would displace the original, if this is a copy of a member that still runs.
         let raft = self.node.raft();
         let listed = raft.configuration().find(raft.member()).and_then(|it| place(&it.address));
-        if let Some(listed) = listed.filter(|listed| Some(*listed) != self.chores.moving.address())
-        {
+        // Right after a start, a member that listens on all addresses has not chosen its own yet.
+        let (moving, others) = (&mut self.chores.moving, self.contacts.addresses());
+        let own = moving.address().or_else(|| moving.toward(others, self.environment.network()));
+        if let Some(listed) = listed.filter(|listed| Some(*listed) != own) {
             return Err(io::Error::other(format!(
                 "node {what}. The cluster knows node {id} at {listed}: if it still runs there, give this copy \
                  another id. Otherwise start it again, and it joins as a new member"
