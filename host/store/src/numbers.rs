@@ -61,16 +61,22 @@ impl std::error::Error for ParseVersionError {}
 /// below 2^53, which JSON readers represent exactly.
 #[must_use]
 pub const fn lease_id(index: u64, epoch: Epoch) -> LeaseId {
-    // A recovery starts at a random, distant index, which is unique already.
-    LeaseId(if index < DISTANT { offset(epoch) + index } else { index })
+    if index >= FIRST_OFFSET {
+        // Only a cluster that has been recovered dozens of times gets here.
+        return LeaseId(index.saturating_add(FIRST_OFFSET));
+    }
+    LeaseId(FIRST_OFFSET + (offset(epoch) + index) % FIRST_OFFSET)
 }
 
 /// The inverse of [`lease_id`]: the id that commands and queries use in `epoch`. A bare index is
-/// unchanged, and so is an id from another epoch, which then matches no lease.
+/// unchanged. An id from another epoch gives a distant index, which matches no lease.
 #[must_use]
 pub const fn lease_index(id: LeaseId, epoch: Epoch) -> LeaseId {
-    let index = id.0.wrapping_sub(offset(epoch));
-    if index < DISTANT { LeaseId(index) } else { id }
+    match id.0 / FIRST_OFFSET {
+        0 => id,
+        1 => LeaseId(id.0.wrapping_sub(offset(epoch)) % FIRST_OFFSET),
+        _ => LeaseId(id.0 - FIRST_OFFSET),
+    }
 }
 
 /// Whether an id has an epoch's offset. Earlier releases hand out bare indexes.
@@ -110,7 +116,7 @@ mod tests {
                 assert!(id.0 < 1 << 53);
                 assert_eq!(lease_index(id, epoch), LeaseId(index));
                 assert_eq!(lease_index(LeaseId(index), epoch), LeaseId(index));
-                assert_eq!(lease_index(id, other), id);
+                assert!(lease_index(id, other).0.abs_diff(index) > DISTANT);
             }
         }
     }
