@@ -373,6 +373,7 @@ impl Run {
             Event::Turn => self.on_turn(),
             Event::LeaderDue => self.on_leader_due(),
             Event::Silence => self.on_silence(),
+            Event::AgreementDue if self.waits_for_last_leader() => Ok(()),
             Event::AgreementDue => {
                 if self.is_coming_on() {
                     self.queue

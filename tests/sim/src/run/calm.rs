@@ -146,16 +146,22 @@ impl Run {
     /// Whether a leader was just lost, so that the next election gets extra time. A datagram from
     /// the fault phases may still arrive and depose a leader, or seem to come from one. Delays that
     /// vary by an election timeout can do the same.
-    fn waits_for_next_leader(&mut self) -> bool {
+    fn waits_for_next_leader(&mut self, then: Event) -> bool {
         let (span, is_led) = (self.plan.pace().times(NEXT_LEADER_WITHIN), self.leader().is_some());
         let Some(calm) = self.calm.as_mut().filter(|_| !is_led) else { return false };
         let waits = self.queue.now().since(calm.followed_at) < span && calm.waits < MOST_WAITS;
         if waits {
             calm.waits += 1;
             self.counts.add("looks for a leader when one was just lost", 1);
-            self.queue.put_in(span, Event::LeaderDue);
+            self.queue.put_in(span, then);
         }
         waits
+    }
+
+    /// Whether the final check is put off, because such varying delays have just deposed a leader.
+    pub(super) fn waits_for_last_leader(&mut self) -> bool {
+        let shortest = Micros(self.plan.timing.election_min.0 * self.plan.tick.0);
+        self.network.weather.jitter >= shortest && self.waits_for_next_leader(Event::AgreementDue)
     }
 
     /// Whether the election gets one more try. Yielding makes split votes rare on slow links, but
@@ -204,7 +210,7 @@ impl Run {
 
     pub(super) fn on_leader_due(&mut self) -> Verdict {
         self.may_begin = false;
-        if self.waits_for_next_leader() || self.retries_split_vote() {
+        if self.waits_for_next_leader(Event::LeaderDue) || self.retries_split_vote() {
             return Ok(());
         }
         self.expect_silence();
@@ -231,7 +237,11 @@ impl Run {
         self.counts.add("clients that were never answered", waiting as u64);
         let has_lost = self.has_lost();
         let is_roomy = self.plan.tables == Tables::Roomy;
-        let is_excused = has_lost || !is_roomy || self.is_divided();
+        // A level needs every member, and a hung one cannot report that it was upgraded.
+        let mut upgraded = self.plan.levels.iter().flat_map(|levels| &levels.old);
+        let awaits_level =
+            !self.records.endings.has_begun && upgraded.any(|(node, _)| self.hung == Some(*node));
+        let is_excused = has_lost || !is_roomy || self.is_divided() || awaits_level;
         ensure(12, waiting == 0 || is_excused, || {
             format!("{waiting} clients wait for an answer although all is well")
         })

@@ -47,7 +47,8 @@ impl Run {
             let peers = self.hosts.iter_mut().filter_map(|host| host.peer.as_mut());
             peers.for_each(|peer| peer.need_copies(1));
         }
-        if self.has_willing_leader() {
+        // A siege takes the leader away, which may be the only willing server.
+        if self.has_willing_leader() && !self.may_be_besieged() {
             return;
         }
         for node in 0..self.hosts.len() {

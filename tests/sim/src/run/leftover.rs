@@ -12,7 +12,7 @@ use crate::host::{Arrived, Host};
 use crate::invariants::{Verdict, Violation, ensure};
 use crate::network::Address;
 use crate::peer::{NodeEvent, Peer};
-use crate::plan::Plan;
+use crate::plan::{LogSize, Plan};
 use crate::queue::Micros;
 
 /// The leftover's address. No member sends to it, and no partition cuts it off from clients.
@@ -27,7 +27,9 @@ impl Leftover {
         let mut plan = Plan::of(0, &Choice::nothing());
         (plan.seed, plan.cluster, plan.founders) = (mix(of.seed, 1), of.cluster, 2);
         plan.ids = (1..).map(NodeId).filter(|id| !of.ids.contains(id)).take(2).collect();
-        (plan.logs, plan.datagrams) = (vec![of.logs[0]; 2], vec![1400; 2]);
+        // The log of a single node may be too small for two members.
+        let log = LogSize { bytes: of.logs[0].bytes.max(324), ..of.logs[0] };
+        (plan.logs, plan.datagrams) = (vec![log; 2], vec![1400; 2]);
         (plan.disk.habits.at_once, plan.disk.habits.failing) = (1000, 0);
         let mut peers = Vec::new();
         for place in 0..2 {

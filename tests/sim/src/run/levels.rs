@@ -66,9 +66,10 @@ impl Run {
             return Ok(());
         }
         self.take_notes(node)?;
-        // A new incarnation carries its program's level.
-        if self.hosts[node].peer.as_ref().is_some_and(|peer| peer.raft().role() == RoleName::Blank)
-        {
+        // A new incarnation carries its program's level. A single founder is never seen blank.
+        let host = &self.hosts[node];
+        let is_blank = host.peer.as_ref().is_some_and(|it| it.raft().role() == RoleName::Blank);
+        if is_blank || host.life == 1 {
             self.say_level(node);
         }
         let host = &self.hosts[node];

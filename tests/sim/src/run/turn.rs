@@ -87,6 +87,8 @@ impl Run {
                 None => Next::Ask,
             },
             Next::Taken(from, datagram) => {
+                // A node whose clock stands still is woken by datagrams, which is not idle.
+                self.hosts[node].idle_wakes = 0;
                 if self.plan.telling != Telling::Once {
                     self.tell_time(node);
                     self.observe(node)?;
