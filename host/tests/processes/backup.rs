@@ -149,7 +149,8 @@ fn a_backup_follows_a_dangling_link_and_keeps_the_file_of_another_epoch() {
 #[test]
 fn new_directories_are_private_and_an_unfinished_restore_is_refused() {
     let folder = Folder::new("backup-private");
-    let line = format!("coracle node --no-console --id 1 --listen 127.0.0.1:{}", free_port());
+    let line =
+        format!("timeout 30 {CORACLE} node --no-console --id 1 --listen 127.0.0.1:{}", free_port());
     done(&folder, "mkdir -p restored/.restore");
     refused(&folder, &format!("{line} --data-dir restored"), "is unfinished");
     done(&folder, &format!("coracle restore {SAMPLE} --data-dir restored"));
