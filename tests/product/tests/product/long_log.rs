@@ -61,8 +61,11 @@ fn a_leader_keeps_office_while_a_slow_snapshot_holds_up_its_log() {
         sim.crash(follower);
         sim.sleep(SECOND);
         write(sim, 200, 1);
-        // The leader keeps the entries that this follower will need after the snapshot.
+        sim.sleep(3 * SECOND);
+        write(sim, 150, 1);
+        // The leader keeps the entries that this follower will need after a new snapshot.
         sim.start(follower);
+        sim.sleep(SECOND / 5);
         write(sim, 200, 2);
         until_settled(sim);
         assert_eq!(status(sim, leader).term, term);
