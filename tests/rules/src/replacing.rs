@@ -214,6 +214,9 @@ pub fn a_life_that_is_in_the_epoch_already_is_taken_in_too() {
     bench.answers_outside(NEW, in_epoch(question.nonce, other));
     assert_eq!(lives(&bench).len(), 1, "of another epoch");
     (0..2).for_each(|_| beat(&mut bench));
+    let is_challenged = says_hello(&mut bench, NEW).hello_to(THREE).is_some();
+    assert!(!is_challenged, "it needs replies, to learn whether its own epoch is dead");
+    (0..2 * ELECTION_MAX.0 / HEARTBEAT.0).for_each(|_| beat(&mut bench));
     let question = says_hello(&mut bench, NEW).hello_to(THREE).expect("it is asked again");
     let ours = bench.epoch;
     bench.answers_outside(NEW, in_epoch(question.nonce, ours));
