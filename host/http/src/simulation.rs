@@ -165,7 +165,8 @@ fn text(value: &Value) -> String {
 
 #[test]
 fn lists_watches_and_leases_keep_their_promises() {
-    check_gateways(&[0, 1], |sim, id| {
+    // Seed 12 replaces a long value while it is listed.
+    check_gateways(&[0, 12], |sim, id| {
         let runtime = Builder::new_current_thread().enable_time().build().unwrap();
         Rc::new(Api { sim: sim.clone(), id, process: RefCell::default(), runtime })
     });
