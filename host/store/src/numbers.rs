@@ -61,11 +61,12 @@ impl std::error::Error for ParseVersionError {}
 /// below 2^53, which JSON readers represent exactly.
 #[must_use]
 pub const fn lease_id(index: u64, epoch: Epoch) -> LeaseId {
-    if index >= FIRST_OFFSET {
+    LeaseId(match index {
+        ..FIRST_OFFSET => FIRST_OFFSET + (offset(epoch) + index) % FIRST_OFFSET,
         // Only a cluster that has been recovered dozens of times gets here.
-        return LeaseId(index.saturating_add(FIRST_OFFSET));
-    }
-    LeaseId(FIRST_OFFSET + (offset(epoch) + index) % FIRST_OFFSET)
+        FIRST_OFFSET..FIRST_CHOSEN => index + FIRST_OFFSET,
+        FIRST_CHOSEN.. => index,
+    })
 }
 
 /// The inverse of [`lease_id`]: the id that commands and queries use in `epoch`. A bare index is
@@ -73,6 +74,7 @@ pub const fn lease_id(index: u64, epoch: Epoch) -> LeaseId {
 #[must_use]
 pub const fn lease_index(id: LeaseId, epoch: Epoch) -> LeaseId {
     match id.0 / FIRST_OFFSET {
+        _ if id.0 >= FIRST_CHOSEN => id,
         0 => id,
         1 => LeaseId(id.0.wrapping_sub(offset(epoch)) % FIRST_OFFSET),
         _ => LeaseId(id.0 - FIRST_OFFSET),
@@ -92,6 +94,8 @@ const fn offset(epoch: Epoch) -> u64 {
 /// A recovery skips at least this many indexes.
 pub(crate) const DISTANT: u64 = 1 << 40;
 const FIRST_OFFSET: u64 = 1 << 52;
+/// From here on, ids belong to etcd's API and are not indexes.
+const FIRST_CHOSEN: u64 = 1 << 63;
 
 #[cfg(test)]
 mod tests {
@@ -105,6 +109,14 @@ mod tests {
         for text in ["", "@", "9@", "9@c0ffee", "@00c0ffee00c0ffee", "9@+0c0ffee00c0ffee", "-9"] {
             assert_eq!(text.parse::<Version>(), Err(ParseVersionError), "{text}");
         }
+    }
+
+    #[test]
+    fn the_largest_indexes_and_the_ids_of_etcds_api_resolve_too() {
+        for index in [FIRST_OFFSET, 1 << 60, FIRST_CHOSEN, u64::MAX] {
+            assert_eq!(lease_index(lease_id(index, Epoch(7)), Epoch(7)), LeaseId(index));
+        }
+        assert_eq!(lease_id(FIRST_CHOSEN + 1, Epoch(7)), LeaseId(FIRST_CHOSEN + 1));
     }
 
     #[test]
