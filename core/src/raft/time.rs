@@ -160,14 +160,18 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Checks that a quorum still responds, then runs the leader's other timers.
     fn on_leader_time(&mut self) {
         let Role::Leader(leader) = &mut self.role else { return };
-        // On a slow network, replies may be further apart than an election timeout.
-        let span = self.options.timing.election_min.max(self.broadcast);
-        let latest = self.now.plus(span.max(self.options.timing.election_max).times(2));
-        if leader.quorum_at > latest && self.quorums.has_quorum(leader.timed()) {
-            // The first check allows for the duration of the election, which a hung disk inflates.
-            leader.quorum_at = self.now.plus(span);
+        let election_max = self.options.timing.election_max;
+        // The first check allows for the duration of the election, which a hung disk inflates.
+        if leader.election_took > election_max {
+            let span = election_max.max(self.broadcast);
+            let is_distant = leader.quorum_at > self.now.plus(span.times(2));
+            if is_distant && self.quorums.has_quorum(leader.timed()) {
+                leader.quorum_at = self.now.plus(span);
+            }
         }
         if self.now >= leader.quorum_at {
+            // On a slow network, replies may be further apart than an election timeout.
+            let span = self.options.timing.election_min.max(self.broadcast);
             leader.quorum_at = self.now.plus(span);
             let since = self.now.since(span);
             // A silent follower may have restarted and forgotten our tag.
