@@ -34,7 +34,7 @@ pub(crate) struct ChunkProgress {
     window: u32,
     /// Congestion control.
     pace: Pace,
-    /// When the follower last accepted a chunk, or when the transfer started.
+    /// When the follower last accepted a chunk, or was sent one while none was in flight.
     pub(crate) news_at: Ticks,
 }
 
@@ -70,7 +70,7 @@ impl ChunkProgress {
         u32::try_from(window).unwrap_or(u32::MAX).clamp(1, CHUNK_WINDOW)
     }
 
-    /// When the follower last accepted a chunk, or when the transfer started.
+    /// When the follower last accepted a chunk, or was sent one while none was in flight.
     pub(crate) const fn news_at(&self) -> Ticks {
         self.news_at
     }
@@ -110,7 +110,10 @@ impl ChunkProgress {
         bit.is_none_or(|bits| bits & 1 == 0)
     }
 
-    pub(crate) fn on_sent(&mut self, chunk: u32) {
+    pub(crate) fn on_sent(&mut self, chunk: u32, now: Ticks) {
+        if self.is_idle() {
+            self.news_at = now;
+        }
         self.pace.on_sent();
         let behind = chunk.saturating_add(1);
         if (self.again..self.again_end).contains(&chunk) {

@@ -243,11 +243,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 CatchUp::Sending(chunks) if chunks.is_whole() => {
                     self.now.since(chunks.news_at()) < self.installing_span(peer, chunks)
                 }
-                // It accepts no chunk while it is storing the previous snapshot.
-                CatchUp::Sending(chunks) if !chunks.has_begun() => {
-                    self.now.since(chunks.news_at()) < self.snapshot_time()
-                }
-                // It may be installing too: the last chunks are often acknowledged only after that.
+                // Our own quota holds the chunks back.
+                CatchUp::Sending(chunks) if chunks.is_idle() => self.is_recent(progress.heard_at),
+                // It accepts no chunk while it stores the previous snapshot, and often acknowledges
+                // the last ones only after installing this one.
                 CatchUp::Sending(chunks) => self
                     .is_recent(chunks.news_at().plus(self.snapshot_time()).min(progress.heard_at)),
                 // A follower with full storage replies, but accepts nothing.

@@ -182,7 +182,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         leader.chunk_turn = u8::try_from(peer.saturating_add(1)).unwrap_or(0);
         let Some(progress) = leader.progress.get_mut(peer) else { return };
         let CatchUp::Sending(chunks) = &mut progress.catch_up else { return };
-        chunks.on_sent(chunk);
+        chunks.on_sent(chunk, now);
         let has_more = chunks.due().is_some();
         // Every reply covers all chunks, so keep tracking the first large one until a reply
         // arrives. Otherwise each heartbeat's retry would replace it.
@@ -251,6 +251,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 self.chunks.insert(peer);
                 if let Some(chunks) = begun {
                     self.wait_for(peer, &chunks);
+                    // Replies to chunks do not reveal a log that was rolled back.
+                    self.remind(peer);
                 }
             }
             // It has no space now, but may have when the timer expires.
