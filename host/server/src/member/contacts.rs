@@ -43,6 +43,8 @@ pub struct Contacts {
     joined: Option<String>,
     /// How long a member must be silent before its other addresses are tried.
     silence: Ticks,
+    /// Whether datagrams are sealed.
+    has_keys: bool,
     /// When to check for silent members next.
     look_at: Ticks,
     /// The contents of a witness's file of addresses, once it was read.
@@ -62,7 +64,7 @@ struct Contact {
     learned: Option<SocketAddr>,
     /// The source of its last datagram, unless the log has stated another address since.
     source: Option<SocketAddr>,
-    /// The last address at which a node of another cluster has answered for it.
+    /// The last address at which a node of another cluster has answered for it in a sealed session.
     foreign: Option<SocketAddr>,
     /// The address at which it has answered an inquiry.
     confirmed: Option<SocketAddr>,
@@ -91,7 +93,7 @@ impl Contact {
 
     /// The addresses at which it may be, without repetitions.
     fn candidates(&self, stated: Option<SocketAddr>) -> Vec<SocketAddr> {
-        // With keys, that node would take the place of the member in the next handshake.
+        // That node would take the place of the member in the next handshake.
         let likeliest = self.source.or(stated);
         let taken = self.foreign.filter(|foreign| likeliest.is_some_and(|it| it != *foreign));
         let mut all = Vec::new();
@@ -123,6 +125,7 @@ impl Contacts {
             probe: Task::NONE,
             joined: settings.joined(),
             silence: SILENCE.max(settings.timing.heartbeat.times(3)),
+            has_keys: settings.keys.is_some(),
             look_at: Ticks(0),
             stored: None,
         }
@@ -247,7 +250,8 @@ impl Contacts {
     ) -> bool {
         let Ok((header, message)) = decode(datagram, &FastChecksum) else { return false };
         if is_foreign(epoch, sender_epoch(&header.route, &message)) {
-            let known = self.all.iter_mut().filter(|known| known.id == id);
+            // Without keys, `source` may stem from a replay, so no other address is given up.
+            let known = self.all.iter_mut().filter(|known| known.id == id && self.has_keys);
             known.for_each(|known| known.foreign = Some(from.remote));
             return false;
         }

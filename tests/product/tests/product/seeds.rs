@@ -65,7 +65,14 @@ fn seeds_that_have_found_faults_with_new_addresses_keep_every_promise() {
 
 #[test]
 fn seeds_that_have_found_faults_in_all_dimensions_keep_every_promise() {
-    for seed in [27_010_500_394, 27_010_501_575, 27_010_600_921, 27_010_609_937, 27_010_619_870] {
+    for seed in [
+        27_010_500_394,
+        27_010_501_575,
+        27_010_600_921,
+        27_010_609_937,
+        27_010_611_554,
+        27_010_619_870,
+    ] {
         let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
         assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");
     }
