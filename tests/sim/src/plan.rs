@@ -30,7 +30,7 @@ use crate::chance::Chance;
 use crate::dimensions::{Choice, Dimension};
 use crate::disk::Habits;
 use crate::faults::{Phase, phases, quiet};
-use crate::network::{NODES, Narrowness, Weather};
+use crate::network::{NODES, Weather};
 use crate::queue::Micros;
 use witnesses::Shape;
 
@@ -102,8 +102,8 @@ pub struct Plan {
     pub has_moves: bool,
     /// The nodes that have little space for snapshots until the calm.
     pub small_rooms: Vec<usize>,
-    /// The rate limit of links, if any.
-    pub narrowness: Option<Narrowness>,
+    /// How many datagrams besides heartbeats a link carries per round trip, if that is limited.
+    pub link_burst: Option<u64>,
     /// How many bytes machines add to their snapshots.
     pub ballast: usize,
     /// The maximum padding of a long command, or zero if there are none.
@@ -280,7 +280,7 @@ impl Plan {
             slowness: Slowness::default(),
             telling: Telling::default(),
             heeds_removal: false,
-            narrowness: None,
+            link_burst: None,
             ballast: 0,
             long_bytes: 0,
             small_rooms: Vec::new(),

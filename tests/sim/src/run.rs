@@ -227,7 +227,7 @@ impl Run {
         let nodes = plan.nodes();
         let (hosts, disks) = (0..nodes).map(|place| Host::new(&plan, place)).unzip();
         let mut network = Network::new(plan.calm, Chance::new(plan.seed, 2));
-        network.narrowness = plan.narrowness;
+        network.narrowness = plan.narrowness(&plan.calm);
         let clients: Vec<Client> =
             (0..plan.clients.count).map(|place| Client::new(&plan, place)).collect();
         Self {

@@ -112,8 +112,8 @@ const TRAITS: &[Trait] = &[
     },
     Trait {
         name: "narrow links, and long snapshots",
-        is_there: |plan| plan.narrowness.is_some(),
-        leave_out: |plan| (plan.narrowness, plan.ballast) = (None, 0),
+        is_there: |plan| plan.link_burst.is_some(),
+        leave_out: |plan| (plan.link_burst, plan.ballast) = (None, 0),
     },
     Trait {
         name: "a round trip that changes in the calm",

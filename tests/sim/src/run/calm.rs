@@ -2,13 +2,14 @@
 //! final counts.
 
 use std::collections::BTreeSet;
+use std::mem;
 
 use coracle::{Condition, Epoch, Index, RoleName, Term};
 
 use super::{Event, Outcome, Run, outgrow, rollback};
 use crate::clock::TRUE_RATE;
 use crate::invariants::{Verdict, ensure};
-use crate::network::{Filters, Partition};
+use crate::network::{Filters, NetworkCounts, Partition};
 use crate::peer::Peer;
 use crate::plan::Tables;
 use crate::queue::Micros;
@@ -20,8 +21,12 @@ pub(super) struct Calm {
     /// The lagging nodes' total progress at the last check, and the number of checks.
     seen: u64,
     looks: u32,
-    /// How often clients were given more time.
+    /// How often clients were given more time, and the chunks that nodes had accepted by then.
     tours: u32,
+    chunks_taken: u64,
+    /// The chunks that links had dropped and carried when the faults stopped.
+    pub(super) chunks_squeezed: u64,
+    pub(super) chunks_carried: u64,
     /// When a node last knew of a leader, and how often the wait for a new one was extended.
     followed_at: Micros,
     waits: u32,
@@ -37,7 +42,8 @@ impl Run {
         self.note(|| "the faults stop".to_owned());
         let term = self.highest_term();
         self.led_since = self.queue.now();
-        self.calm = Some(Calm { term, ..Calm::default() });
+        let NetworkCounts { chunks_squeezed, chunks_carried, .. } = self.network.counts;
+        self.calm = Some(Calm { term, chunks_squeezed, chunks_carried, ..Calm::default() });
         self.network.weather = self.plan.calm;
         self.network.cut(Partition::Whole, None, self.hosts.len());
         self.network.filters = Filters::default();
@@ -112,6 +118,7 @@ impl Run {
             self.note(|| format!("the calm goes on with {weather:?}"));
             self.counts.add("round trips that changed in the calm", 1);
             self.network.weather = weather;
+            self.network.narrowness = self.plan.narrowness(&weather);
         }
         self.expect();
         Ok(())
@@ -158,7 +165,7 @@ impl Run {
         waits
     }
 
-    /// Whether the final check is put off, because such varying delays have just deposed a leader.
+    /// Postpones the final check if jitter of an election timeout has just deposed the leader.
     pub(super) fn waits_for_last_leader(&mut self) -> bool {
         let shortest = Micros(self.plan.timing.election_min.0 * self.plan.tick.0);
         self.network.weather.jitter >= shortest && self.waits_for_next_leader(Event::AgreementDue)
@@ -191,9 +198,11 @@ impl Run {
 
     /// Silences the clients, unless one may still be served. On slow links a client tries one
     /// server after another, and its command takes several round trips. With seals it needs a
-    /// handshake with each server, and its request may overtake its proof.
+    /// handshake with each server, and its request may overtake its proof. Commands
+    /// also wait for a snapshot transfer that makes progress.
     pub(super) fn on_silence(&mut self) -> Verdict {
-        let is_slow = self.plan.is_sealed || self.plan.slowness.longest > Micros(0);
+        let is_sending = self.has_transfer_advanced();
+        let is_slow = self.plan.is_sealed || self.plan.slowness.longest > Micros(0) || is_sending;
         let is_waiting = self.clients.iter().any(crate::clients::Client::is_waiting);
         if let Some(calm) = self.calm.as_mut().filter(|_| is_slow && is_waiting)
             && calm.tours < MOST_TOURS
@@ -208,8 +217,16 @@ impl Run {
         self.clients_are_served()
     }
 
+    /// Whether any node has accepted a snapshot chunk since the last call.
+    fn has_transfer_advanced(&mut self) -> bool {
+        let peers = self.hosts.iter().filter_map(|host| host.peer.as_ref());
+        let taken = peers.map(|peer| u64::from(peer.raft().counters().chunks_taken)).sum();
+        self.calm.as_mut().is_some_and(|calm| mem::replace(&mut calm.chunks_taken, taken) < taken)
+    }
+
     pub(super) fn on_leader_due(&mut self) -> Verdict {
         self.may_begin = false;
+        self.has_transfer_advanced();
         if self.waits_for_next_leader(Event::LeaderDue) || self.retries_split_vote() {
             return Ok(());
         }

@@ -3,7 +3,7 @@
 
 use coracle::message::{Message, Request, Want};
 use coracle::wire::decode;
-use coracle::{Checksum, Index, LONG_LEVEL, RoleName};
+use coracle::{Checksum, Entry, Index, LONG_LEVEL, RoleName};
 
 use super::Run;
 use crate::clock::FINE;
@@ -92,9 +92,7 @@ impl Run {
         let mut has_new = false;
         while index <= last.index {
             let entry = raft.entry(index);
-            has_new |= entry.is_some_and(|entry| {
-                entry.id.term == last.term && (2..LONG_LEVEL).contains(&entry.level)
-            });
+            has_new |= entry.is_some_and(|it| it.id.term == last.term && command_level(&it) > 1);
             index = index.next();
         }
         let members = &raft.configuration().members;
@@ -227,5 +225,17 @@ impl Run {
         ] {
             self.counts.add(name, times);
         }
+    }
+}
+
+/// The level of the command that begins in this entry, or zero.
+fn command_level(entry: &Entry<'_>) -> u8 {
+    match (entry.level, entry.data) {
+        // In a first part, the level follows the total length, which is a varint.
+        (LONG_LEVEL, [0, 0, rest @ ..]) => {
+            rest.iter().skip_while(|byte| **byte >= 0x80).nth(1).copied().unwrap_or(0)
+        }
+        (LONG_LEVEL, _) => 0,
+        (level, _) => level,
     }
 }

@@ -118,8 +118,9 @@ impl Run {
                 .any(|it| it.part == Part::Recruit && may_vote(it, members))
         });
         // Commands wait for a transfer only for a bounded time, which a saturated link can exceed.
-        let is_saturated =
-            self.network.counts.chunks_squeezed * 10 > self.network.counts.chunks_carried;
+        let (now, before) = (&self.network.counts, self.calm.unwrap_or_default());
+        let is_saturated = (now.chunks_squeezed - before.chunks_squeezed) * 10
+            > now.chunks_carried - before.chunks_carried;
         let has_waited = leader.is_some_and(|it| it.raft().counters().transfers_awaited > 0);
         let is_too_slow = is_saturated && has_waited;
         ensure(12, !(is_late && waits) || is_too_slow, || {

@@ -76,6 +76,12 @@ impl Run {
         self.plan.pace().times(if self.plan.slowness.longest > Micros(0) { 2 } else { 1 })
     }
 
+    /// The time within which commands must commit again.
+    fn borne_within(&self, kind: Kind) -> u64 {
+        let is_slow = self.plan.disk.sync.0 >= self.plan.timing.heartbeat.0 * self.plan.tick.0;
+        BORNE_WITHIN + if kind == Kind::Hangs && is_slow { SLOW_DISK_GRACE } else { 0 }
+    }
+
     fn fail_one(&mut self) -> Micros {
         let (now, pace) = (self.queue.now(), self.patience());
         let nodes = self.hosts.len();
@@ -83,7 +89,7 @@ impl Run {
         let node = self.leader().filter(|_| self.chance.permille(400)).unwrap_or(any);
         let kind = self.chance.pick(&KINDS);
         let length = match self.chance.coin() {
-            true => pace.times(BORNE_WITHIN + 1),
+            true => pace.times(self.borne_within(kind) + 1),
             false => Micros(pace.0 * self.chance.between(1, 50) / 10),
         };
         self.note(|| format!("n{node} alone fails for {length}: {kind:?}"));
@@ -125,7 +131,7 @@ impl Run {
         let committed = self.committed();
         let before = *failure.committed.get_or_insert(committed);
         self.failure = Some(failure);
-        if since >= pace.times(BORNE_WITHIN) {
+        if since >= pace.times(self.borne_within(failure.kind)) {
             self.counts.add("single failures that were borne", 1);
             ensure(12, committed > before, || {
                 format!(
@@ -148,6 +154,8 @@ impl Run {
 /// In election timeouts, or in round trips if those are longer.
 const LEADER_WITHIN: u64 = 10;
 const BORNE_WITHIN: u64 = 18;
+/// A leader whose writes outlast a heartbeat lets its disk stall for this much longer.
+const SLOW_DISK_GRACE: u64 = 12;
 
 /// In datagrams.
 const MOST_WAITING: usize = 200;
