@@ -197,8 +197,7 @@ impl<M: ThreadMachine> Member<M> {
     ) -> bool {
         let sender = Sender { at: from, route: request.route, number: request.number };
         let (client, now) = (request.route.client, self.now);
-        let leader =
-            self.remote_leader().filter(|_| self.forwarder.is_forwarding(from, request, now));
+        let leader = self.remote_leader().filter(|_| self.forwarder.takes_step(from, request, now));
         let report = match step {
             Step::Release { serial } if self.downloads.release(client, serial) => None,
             Step::Release { .. } if leader.is_none() => None,

@@ -26,12 +26,19 @@ struct Told {
     is_forwarded: bool,
     /// The number of the request with which it last changed its address, or zero.
     first: u64,
+    /// How many more replies are passed back. Two nodes can each take the other for the client, and
+    /// would otherwise bounce a reply forever.
+    replies_left: u16,
 }
 
 impl Told {
     fn after(self, earlier: &Self) -> Self {
         let first = if self.address == earlier.address { earlier.first } else { self.number };
-        Self { first, ..self }
+        Self { first, replies_left: earlier.replies_left, ..self }
+    }
+
+    fn expect_replies(&mut self) {
+        self.replies_left = (self.replies_left + REPLIES_PER_REQUEST).min(MOST_REPLIES);
     }
 }
 
@@ -64,12 +71,21 @@ impl Forwarder {
         if !is_for_leader {
             return false;
         }
-        let told = Told { client, address: from, at: now, number, is_forwarded: false, first: 0 };
+        let told = Told {
+            client,
+            address: from,
+            at: now,
+            number,
+            is_forwarded: false,
+            first: 0,
+            replies_left: 0,
+        };
         let known = self.clients.iter_mut().find(|known| known.client == client);
         match known {
             Some(known) if number <= known.number => false,
             Some(known) if now.since(known.at) < WINDOW => {
                 *known = Told { at: known.at, is_forwarded: true, ..told.after(known) };
+                known.expect_replies();
                 true
             }
             Some(known) => {
@@ -83,15 +99,16 @@ impl Forwarder {
         }
     }
 
-    /// Whether this is a further step of a transfer whose request was forwarded. Such steps repeat
-    /// the request's number.
-    pub fn is_forwarding(&self, from: Endpoint, request: &ClientRequest<'_>, now: Ticks) -> bool {
-        self.clients.iter().any(|known| {
+    /// Whether this is a further step of a transfer whose request was forwarded, and is to be passed
+    /// on too. Such steps repeat the request's number.
+    pub fn takes_step(&mut self, from: Endpoint, request: &ClientRequest<'_>, now: Ticks) -> bool {
+        let known = self.clients.iter_mut().find(|known| {
             (known.client, known.address, known.number)
                 == (request.route.client, from, request.number)
                 && known.is_forwarded
                 && now.since(known.at) < TRANSFER_WINDOW
-        })
+        });
+        known.map(Told::expect_replies).is_some()
     }
 
     /// Where to send the reply to a client's request with this number.
@@ -99,9 +116,10 @@ impl Forwarder {
     /// A process that resumes a token shares its id with the one that issued it. An issuer of an earlier
     /// version shares its numbers too, and would take the other's late reply for the outcome of its own
     /// next command.
-    pub fn asker(&self, client: ClientId, number: u64) -> Option<Endpoint> {
-        let known = self.clients.iter().find(|known| known.client == client)?;
-        (number >= known.first).then_some(known.address)
+    pub fn asker(&mut self, client: ClientId, number: u64) -> Option<Endpoint> {
+        let known = self.clients.iter_mut().find(|it| it.client == client && number >= it.first)?;
+        known.replies_left = known.replies_left.checked_sub(1)?;
+        Some(known.address)
     }
 
     fn remember(&mut self, told: Told) {
@@ -115,6 +133,9 @@ impl Forwarder {
 
 /// How many clients are remembered.
 const CLIENTS: usize = 64;
+/// A request may be answered several times, and a transfer has many steps in flight.
+const REPLIES_PER_REQUEST: u16 = 8;
+const MOST_REPLIES: u16 = 4096;
 const WINDOW: Ticks = Ticks(1_000_000);
 const TRANSFER_WINDOW: Ticks = Ticks(60_000_000);
 
@@ -198,6 +219,17 @@ mod tests {
     }
 
     #[test]
+    fn a_reply_cannot_circle_forever() {
+        let mut forwarder = Forwarder::new();
+        let peer = loopback(1).into();
+        forwarder.takes(peer, &request(9, 1, Want::Open), false, Ticks(0));
+        assert_eq!(forwarder.asker(ClientId(9), 1), None, "nothing was forwarded");
+        forwarder.takes(peer, &request(9, 2, Want::Open), false, Ticks(0));
+        let passed = (0..100).filter_map(|_| forwarder.asker(ClientId(9), 2)).count();
+        assert_eq!(passed, usize::from(REPLIES_PER_REQUEST));
+    }
+
+    #[test]
     fn what_every_node_answers_is_not_passed_on() {
         let mut forwarder = Forwarder::new();
         let here = loopback(1).into();
@@ -227,7 +259,7 @@ mod tests {
             assert!(!forwarder.takes(loopback(1).into(), &request, false, Ticks(client)));
         }
         for client in clients {
-            let is_known = forwarder.asker(ClientId(client), 1).is_some();
+            let is_known = forwarder.clients.iter().any(|known| known.client == ClientId(client));
             assert_eq!(is_known, client != 1, "{client}");
         }
     }
