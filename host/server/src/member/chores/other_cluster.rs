@@ -34,7 +34,14 @@ pub struct OtherCluster {
     /// When to ask the leader; never while the node waits for an operator to add it.
     ask_at: Ticks,
     /// Why the request to be taken back has failed, if it has.
-    outcome: Task<Result<(), String>>,
+    outcome: Task<Result<(), Refusal>>,
+}
+
+/// Why a blank node was not taken back.
+enum Refusal {
+    /// Its earlier incarnation had a data directory, and this one has none.
+    NoDirectory,
+    Other(String),
 }
 
 impl OtherCluster {
@@ -116,17 +123,23 @@ impl OtherCluster {
     /// list of nodes does so by itself.
     pub fn rejoin<M: StateMachine>(
         &mut self,
-        node: &HostNode<M>,
+        node: &mut HostNode<M>,
         roster: &Roster,
         moving: &mut Moving,
         network: &dyn Network,
         now: Ticks,
     ) {
         self.start_rejoining(node, roster, moving, network, now);
-        let raft = node.raft();
-        if let Some(Err(why)) = self.outcome.poll().filter(|_| raft.role() == RoleName::Blank) {
-            error!("node {} has not joined its cluster again: {why}", roster.id);
-        }
+        let why = match self.outcome.poll().filter(|_| node.raft().role() == RoleName::Blank) {
+            None | Some(Ok(())) => return,
+            Some(Err(Refusal::Other(why))) => why,
+            Some(Err(Refusal::NoDirectory)) => {
+                // It can never join, so the cluster's silence must not make it form a second one.
+                node.listen_before_forming(Ticks::NEVER);
+                "it had a data directory until now; start it with one".to_owned()
+            }
+        };
+        error!("node {} has not joined its cluster again: {why}", roster.id);
     }
 
     fn start_rejoining<M: StateMachine>(
@@ -168,26 +181,28 @@ async fn ask_back(
     member: MemberId,
     sizes: Sizes,
     own: Option<SocketAddr>,
-) -> Result<(), String> {
-    let text = |why: NoAnswer| why.to_string();
+) -> Result<(), Refusal> {
+    let text = |why: NoAnswer| Refusal::Other(why.to_string());
     let list = inquiries.members(&[leader], ANSWER_LIMIT).await.map_err(text)?.list;
     let earlier = || list.members.iter().filter(|it| it.member.id == member.id);
     if earlier().next().is_none() {
-        return Err("it was removed; let it join to make it a member again".to_owned());
+        return Err(Refusal::Other(
+            "it was removed; let it join to make it a member again".to_owned(),
+        ));
     }
     if !member.incarnation.is_stored() && earlier().any(|it| it.member.incarnation.is_stored()) {
-        return Err("it had a data directory until now; start it with one".to_owned());
+        return Err(Refusal::NoDirectory);
     }
     if earlier().any(|it| it.is_witness() != sizes.is_witness()) {
-        return Err(
-            "a server and a witness cannot replace each other; give it another id".to_owned()
-        );
+        return Err(Refusal::Other(
+            "a server and a witness cannot replace each other; give it another id".to_owned(),
+        ));
     }
     let is_voter = earlier().any(|it| it.part != Part::Learner);
     let address = own.map_or(Address::EMPTY, encode);
     let change = Change::Add { member, sizes, address, is_voter };
     match inquiries.change(&[leader], change, ANSWER_LIMIT).await.map_err(text)? {
-        Err(error) if !may_follow_success(error) => Err(change_error(error)),
+        Err(error) if !may_follow_success(error) => Err(Refusal::Other(change_error(error))),
         // A node that stays blank asks again.
         Ok(_) | Err(_) => Ok(()),
     }
