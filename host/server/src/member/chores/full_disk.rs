@@ -81,7 +81,10 @@ fn median<M: StateMachine>(node: &HostNode<M>, others: &[&Status]) -> Option<Nod
     let voters = raft.configuration().members.iter().filter(|it| it.part == Part::Voter);
     let is_majority = |count: usize| 2 * count > voters.clone().count();
     let is_stuck = |it: &Status| {
-        !is_witness(it) && it.last < raft.last() && it.health.is_some_and(|it| it.is_full)
+        let refuses_snapshot =
+            it.last.index < raft.base().index && it.counters.snapshots_too_large > 0;
+        let is_full = refuses_snapshot || it.health.is_some_and(|it| it.is_full);
+        !is_witness(it) && it.last < raft.last() && is_full
     };
     let count =
         |is_counted: &dyn Fn(&Status) -> bool| others.iter().filter(|it| is_counted(it)).count();
