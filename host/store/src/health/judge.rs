@@ -121,7 +121,9 @@ impl Observed {
     fn survives(&self, voters: &[(&coracle::Member, &Member)]) -> usize {
         let is_stuck = |status: &Status| {
             let warnings = Report::new(*status, Vec::new()).warnings();
-            status.leader.is_none() || warnings.iter().any(|it| it.kind.starts_with("disk_"))
+            status.leader.is_none()
+                || status.condition == Condition::CatchingUp
+                || warnings.iter().any(|it| it.kind.starts_with("disk_"))
         };
         let able = voters
             .iter()

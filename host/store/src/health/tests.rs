@@ -102,6 +102,8 @@ fn a_voter_that_cannot_acknowledge_counts_as_failed() {
     assert_eq!(judged(3, |it| health_of(it, 1).is_full = true), "WARNING 0 disk_full");
     assert_eq!(judged(3, |it| health_of(it, 0).is_full = true), "CRITICAL 0 disk_full");
     assert_eq!(judged(3, |it| it.statuses[2].leader = None), "WARNING 0 member_cut_off");
+    let lagging = judged(3, |it| it.statuses[2].condition = Condition::CatchingUp);
+    assert_eq!(lagging, "WARNING 0 catching_up");
     let restarted = judged(3, |it| it.statuses[2].member.incarnation = Incarnation(99));
     assert_eq!(restarted, "WARNING 0 member_lost_data");
 }
