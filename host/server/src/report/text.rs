@@ -89,7 +89,7 @@ impl fmt::Display for Form {
         }
         f.write_str("\ncounters")?;
         for (name, count) in self.counters.iter() {
-            write!(f, "\n  {name:<18} {count:>10}")?;
+            write!(f, "\n  {name:<20} {count:>8}")?;
         }
         Ok(())
     }
