@@ -191,6 +191,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Starts a new term, votes for itself and requests votes (section 5.2). Does nothing if the
     /// terms are exhausted.
     pub(super) fn become_candidate(&mut self, is_handover: bool) {
+        // A sole voter's entry of its current term was stored by a quorum in that term. Committing it
+        // keeps a series of crashes, each just after a term's first entry, from filling the log.
+        if !self.log.has_room_for_terms()
+            && self.log.last().term == self.hard.term
+            && self.durability.durable_last() == self.log.last().index
+            && self.quorums.has_quorum(PeerSet::EMPTY)
+        {
+            self.advance_commit(self.log.last().index);
+        }
         let term = self.hard.term.next();
         if term == self.hard.term {
             return;
