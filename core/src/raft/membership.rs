@@ -179,6 +179,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 link.leaves_at = Ticks::NEVER;
             }
             named.insert(peer);
+            // A new witness gets no probe, and would otherwise wait for the next heartbeat.
+            if let Some(progress) = self.role.progress_mut(peer) {
+                progress.beat |= member.is_witness();
+            }
             if member.is_witness() && (new || old) {
                 witnesses.insert(peer);
             }
