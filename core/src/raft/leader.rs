@@ -107,24 +107,22 @@ impl<const N: usize> Leader<N> {
     /// The followers whose round trip has been measured.
     #[cold]
     pub(crate) fn timed(&self) -> PeerSet {
-        let mut timed = PeerSet::EMPTY;
-        for (peer, progress) in self.progress.iter().enumerate() {
-            if progress.timer.round_trip().is_some() {
-                timed.insert(peer);
-            }
-        }
-        timed
+        self.followers_with(|progress| progress.timer.round_trip().is_some())
     }
 
     /// The followers heard at or after `since`.
     pub(crate) fn heard_since(&self, since: Ticks) -> PeerSet {
-        let mut heard = PeerSet::EMPTY;
+        self.followers_with(|progress| progress.heard_at >= since)
+    }
+
+    fn followers_with(&self, is_wanted: impl Fn(&Progress) -> bool) -> PeerSet {
+        let mut wanted = PeerSet::EMPTY;
         for (peer, progress) in self.progress.iter().enumerate() {
-            if progress.heard_at >= since {
-                heard.insert(peer);
+            if is_wanted(progress) {
+                wanted.insert(peer);
             }
         }
-        heard
+        wanted
     }
 }
 

@@ -22,8 +22,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     ///
     /// Use it whenever a cluster may gain voters other than its founders. Otherwise, founders that
     /// have lost their storage immediately form a second cluster. The sum of the longest election
-    /// timeout, the shortest one and a heartbeat is enough to hear a live majority. In a [first
-    /// start](crate::Options::is_first_start) the node does not wait, and only a leader stops it.
+    /// timeout, the shortest one and a heartbeat is enough to hear a live majority. With sealed
+    /// datagrams, add the time for a handshake. In a [first start](crate::Options::is_first_start)
+    /// the node does not wait, and only a leader stops it.
     pub const fn listen_before_forming(&mut self, duration: Ticks) {
         self.listens_until = Some(if self.options.is_first_start { Ticks(0) } else { duration });
     }
