@@ -205,9 +205,11 @@ pub fn boot(
     }
     if plan.listens && !plan.is_witness(place) {
         let timing = plan.timing_of(place, life);
-        raft.listen_before_forming(
-            timing.election_max.plus(timing.election_min).plus(timing.heartbeat),
-        );
+        let election = timing.election_max.plus(timing.election_min).plus(timing.heartbeat);
+        // The handshake may have to start again.
+        let is_slow = plan.is_sealed && plan.slowness.longest.0 > 0;
+        let handshake = if is_slow { plan.pace().times(4).0 / plan.tick.0 } else { 0 };
+        raft.listen_before_forming(election.plus(Ticks(handshake)));
     }
     let limits = own.map(|own| own.limits);
     match plan.tables {

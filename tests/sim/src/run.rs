@@ -39,7 +39,7 @@ use crate::plan::Plan;
 use crate::queue::{Micros, Queue};
 use crate::report::Counts;
 use crate::sealed::Sealed;
-use coracle::{Index, NodeId};
+use coracle::{EntryId, Index, NodeId};
 use leftover::{LEFTOVER, Leftover};
 use local::Locals;
 
@@ -207,6 +207,8 @@ struct Run {
     hung: Option<usize>,
     committed_before: Index,
     recruited: Option<Micros>,
+    /// The latest entry sent to a witness, if a disk is to fail for good.
+    shown: EntryId,
     /// Whether clients may start operations, and whether they have stopped sending.
     may_begin: bool,
     is_silent: bool,
@@ -258,6 +260,7 @@ impl Run {
             hung: None,
             committed_before: Index::ZERO,
             recruited: None,
+            shown: EntryId::default(),
             may_begin: true,
             is_silent: false,
             is_loaded: false,

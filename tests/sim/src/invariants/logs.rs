@@ -281,10 +281,13 @@ impl Annals {
         scene: &impl Scene,
         sightings: &mut Sightings,
     ) -> Verdict {
-        let by = view.hard.term;
+        // A sole voter with a full log commits the entries of its last term when it campaigns.
+        let is_alone = || scene.halves().iter().flatten().all(|voter| *voter == view.member);
+        let is_late = !view.is_leader() && view.last.term.next() == view.hard.term && is_alone();
+        let by = if is_late { view.last.term } else { view.hard.term };
         // A leader without a vote in the configuration that it commits steps down at once.
         let led = life.view.is_leader() && life.view.hard.term == by;
-        ensure(3, view.is_leader() || led, || {
+        ensure(3, view.is_leader() || led || is_late, || {
             format!("{} holds {:?} for committed, before any leader", view.member.id, known.id)
         })?;
         // A leader may append its next configuration as soon as one commits. In that case the

@@ -21,9 +21,9 @@ pub(super) struct Calm {
     /// The lagging nodes' total progress at the last check, and the number of checks.
     seen: u64,
     looks: u32,
-    /// How often clients were given more time, and the chunks that nodes had accepted by then.
+    /// How often clients were given more time, and how far transfers had advanced by then.
     tours: u32,
-    chunks_taken: u64,
+    transferred: u64,
     /// The chunks that links had dropped and carried when the faults stopped.
     pub(super) chunks_squeezed: u64,
     pub(super) chunks_carried: u64,
@@ -111,6 +111,9 @@ impl Run {
     /// Changes the links' round trip, which is the last disruption.
     pub(super) fn on_turn(&mut self) -> Verdict {
         let may_fail = self.has_gone_beyond || self.is_divided();
+        if !may_fail && self.extends_election(|| Event::Turn) {
+            return Ok(());
+        }
         ensure(12, may_fail || self.leader().is_some(), || {
             format!("{LEADER_WITHIN} election time-outs after the faults nobody leads")
         })?;
@@ -150,6 +153,11 @@ impl Run {
         }
     }
 
+    /// Schedules a check for a leader again if the election is due more time, and returns whether it is.
+    fn extends_election(&mut self, check: fn() -> Event) -> bool {
+        self.waits_for_next_leader(check()) || self.retries_split_vote(check())
+    }
+
     /// Whether a leader was just lost, so that the next election gets extra time. A datagram from
     /// the fault phases may still arrive and depose a leader, or seem to come from one. Delays that
     /// vary by an election timeout can do the same.
@@ -173,7 +181,7 @@ impl Run {
 
     /// Whether the election gets one more try. Yielding makes split votes rare on slow links, but
     /// cannot rule them out, and one costs as many round trips as an election is allowed.
-    fn retries_split_vote(&mut self) -> bool {
+    fn retries_split_vote(&mut self, then: Event) -> bool {
         let is_due = self.plan.slowness.longest > Micros(0) && self.leader().is_none();
         let Some(calm) = self.calm.as_mut().filter(|it| is_due && it.has_split && !it.has_retried)
         else {
@@ -181,7 +189,7 @@ impl Run {
         };
         calm.has_retried = true;
         self.counts.add("looks for a leader after a split vote", 1);
-        self.expect();
+        self.queue.put_in(self.election_time(), then);
         true
     }
 
@@ -199,7 +207,7 @@ impl Run {
     /// Silences the clients, unless one may still be served. On slow links a client tries one
     /// server after another, and its command takes several round trips. With seals it needs a
     /// handshake with each server, and its request may overtake its proof. Commands
-    /// also wait for a snapshot transfer that makes progress.
+    /// also wait for a snapshot or a long command that makes progress.
     pub(super) fn on_silence(&mut self) -> Verdict {
         let is_sending = self.has_transfer_advanced();
         let is_slow = self.plan.is_sealed || self.plan.slowness.longest > Micros(0) || is_sending;
@@ -217,17 +225,19 @@ impl Run {
         self.clients_are_served()
     }
 
-    /// Whether any node has accepted a snapshot chunk since the last call.
+    /// Whether any node has accepted a snapshot chunk, or committed entries beside long commands,
+    /// since the last call.
     fn has_transfer_advanced(&mut self) -> bool {
         let peers = self.hosts.iter().filter_map(|host| host.peer.as_ref());
-        let taken = peers.map(|peer| u64::from(peer.raft().counters().chunks_taken)).sum();
-        self.calm.as_mut().is_some_and(|calm| mem::replace(&mut calm.chunks_taken, taken) < taken)
+        let chunks: u64 = peers.map(|peer| u64::from(peer.raft().counters().chunks_taken)).sum();
+        let total = chunks + if self.plan.long_bytes > 0 { self.committed().0 } else { 0 };
+        self.calm.as_mut().is_some_and(|calm| mem::replace(&mut calm.transferred, total) < total)
     }
 
     pub(super) fn on_leader_due(&mut self) -> Verdict {
         self.may_begin = false;
         self.has_transfer_advanced();
-        if self.waits_for_next_leader(Event::LeaderDue) || self.retries_split_vote() {
+        if self.extends_election(|| Event::LeaderDue) {
             return Ok(());
         }
         self.expect_silence();

@@ -62,14 +62,18 @@ impl Run {
 
     /// Whether some server with a working disk is sure to stay a voter, and may lead in all its
     /// lives. It must hold all committed entries, since the others cannot lend what they have
-    /// compacted.
+    /// compacted, and have room to borrow the rest.
     fn has_willing_leader(&self) -> bool {
         let plan = &self.plan;
+        let ends = self.disks.iter().map(|disk| disk.0.borrow().durable().end());
+        let longest = ends.max().unwrap_or_default();
         let is_willing = |node: usize| {
             let mut lives = plan.options.get(node).into_iter().flatten();
             let disk = self.disks[node].0.borrow();
             let (last, hard) = (disk.durable().last(), disk.durable().hard.unwrap_or_default());
+            let needed = longest.since(disk.durable().base().index);
             !plan.is_witness(node)
+                && (last.index >= longest || needed <= plan.logs[node].slots as u64 / 2)
                 && self.hung != Some(node)
                 && lives.all(|own| !own.never_leads)
                 && last.index >= self.chronicle.committed(hard.epoch).max(self.committed())

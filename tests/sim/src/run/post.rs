@@ -53,6 +53,9 @@ impl Run {
             [] => format!("{from} -> {to}: a meeting, {:?}", bytes.first()),
             text => format!("{from} -> {to}: {}", describe(text)),
         });
+        if self.plan.hangs_in_calm || self.plan.is_full_in_calm {
+            self.note_shown(to, text);
+        }
         let queue = &mut self.queue;
         if self.network.squeezes(queue.now(), from, to, text) {
             return;

@@ -479,7 +479,9 @@ impl Run {
             return Ok(());
         }
         if host.paused_until > now {
-            let until = host.paused_until;
+            // The calm ends every pause.
+            let calm = Micros(self.plan.phases.iter().map(|phase| phase.length.0).sum::<u64>() + 1);
+            let until = if now < calm { host.paused_until.min(calm) } else { host.paused_until };
             self.queue.put_at(until, Event::News { node, life, news });
             return Ok(());
         }

@@ -1,9 +1,12 @@
 //! Runs with voters that keep no log: what their leaders may show them, and which disks the others can spare.
 
-use coracle::{EntryId, MemberId, Part};
+use coracle::message::Message;
+use coracle::wire::decode;
+use coracle::{Checksum, EntryId, MemberId, Part};
 
 use super::Run;
 use crate::invariants::{Verdict, ensure};
+use crate::network::Address;
 
 impl Run {
     /// Checks that an entry shown to a witness is durable on the leader and on every server that
@@ -82,14 +85,23 @@ impl Run {
         })
     }
 
-    /// Whether another server has stored everything that witnesses have seen, and so can get their
+    /// Whether another server has stored everything that witnesses were sent, and so can get their
     /// votes. If none has, the cluster must wait for this node.
     pub(super) fn can_be_followed(&self, node: usize) -> bool {
         let last = |place: usize| self.disks[place].0.borrow().durable().last();
-        let seen = self.plan.witnesses.iter().map(|witness| last(*witness)).max();
+        let seen = self.plan.witnesses.iter().map(|witness| last(*witness).max(self.shown)).max();
         let mut others =
             (0..self.hosts.len()).filter(|other| *other != node && !self.plan.is_witness(*other));
         seen.is_none_or(|seen| others.any(|other| last(other) >= seen))
+    }
+
+    /// Records the entry that a datagram shows to a witness, which may get it much later.
+    pub(super) fn note_shown(&mut self, to: Address, datagram: &[u8]) {
+        if matches!(to, Address::Node(node) if self.plan.is_witness(node))
+            && let Ok((_, Message::Append(append))) = decode(datagram, &Checksum)
+        {
+            self.shown = self.shown.max(append.prev);
+        }
     }
 
     /// A node's incarnations, from its current and lost disks and from the running process.
