@@ -57,6 +57,11 @@ pub(super) fn episode(run: &Rc<Run>) {
             let is_listed = members.iter().any(|it| it.member.id.0 == id && it.address == own);
             is_listed.then_some(()).ok_or("it has another")
         });
+        let last = run.sim.status(id).expect("it runs").last.index;
+        run.persist("storing the founder's address", || {
+            let is_stored = run.sim.status(id).is_some_and(|it| it.durable >= last);
+            is_stored.then_some(()).ok_or("it is not on its disk")
+        });
         run.settle();
     }
     let image = run.sim.image(id);
@@ -106,7 +111,13 @@ fn start_unheard(run: &Run, id: u32, epoch: Epoch) {
     run.may_lose_data.set(true);
     run.sim.cut(id);
     run.sim.start(id);
-    run.sim.until("the founder leads", || run.sim.status(id).is_some_and(|it| it.commit.0 > 0));
+    // It still hears the datagrams that an earlier storm has delayed.
+    let is_leading = || run.sim.status(id).is_some_and(|it| it.commit.0 > 0);
+    let last_arrival = run.sim.last_arrival();
+    while !is_leading() && run.sim.now() < last_arrival {
+        run.sim.sleep(run.plan.election());
+    }
+    run.sim.until("the founder leads", is_leading);
     run.sim.heal();
     let has_stopped =
         || matches!(run.sim.exit(id), Some(Exit::Failed(why)) if why.contains("second cluster"));

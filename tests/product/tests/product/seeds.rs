@@ -72,6 +72,14 @@ fn seeds_that_have_found_faults_in_all_dimensions_keep_every_promise() {
         27_010_609_937,
         27_010_611_554,
         27_010_619_870,
+        28_100_009_447,
+        28_100_104_618,
+        28_100_207_103,
+        28_100_406_705,
+        28_100_406_999,
+        28_100_503_365,
+        28_100_507_542,
+        28_100_606_487,
     ] {
         let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
         assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");
