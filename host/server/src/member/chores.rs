@@ -115,7 +115,7 @@ impl<M: ThreadMachine> Member<M> {
         let other = chores.other_cluster.take_sender();
         chores.founder.update(node, other, &mut chores.moving, network, now)?;
         let is_asking = chores.joining.is_asking();
-        match chores.removal.update(node, contacts, is_asking, now) {
+        match chores.removal.update(node, contacts, chores.joining.is_outside(node), now) {
             Some(Finding::Removed) => self.end = Some(End::Removed),
             Some(Finding::NotRemoved(listing)) => {
                 let mut greeted = chores.moving.on_listing(node, &listing, contacts, network);

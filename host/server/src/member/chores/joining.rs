@@ -3,7 +3,9 @@
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 
-use coracle::{Change, ChangeError, Index, Member, NodeId, RoleName, StateMachine, Storage, Ticks};
+use coracle::{
+    Change, ChangeError, Index, Member, MemberId, NodeId, RoleName, StateMachine, Storage, Ticks,
+};
 use log::{info, warn};
 
 use super::moving::Moving;
@@ -26,6 +28,8 @@ pub struct Joining {
     is_voter: bool,
     /// Whether it will be the only voter without a directory.
     forgets_alone: bool,
+    /// The incarnation whose request was granted.
+    admitted: Option<MemberId>,
     survey: Task<io::Result<Survey>>,
     request: Task<Result<(), ChangeError>>,
 }
@@ -48,8 +52,14 @@ impl Joining {
     ) -> Self {
         let raft = node.raft();
         let (survey, request) = (Task::NONE, Task::NONE);
-        let idle =
-            Self { names: String::new(), is_voter: false, forgets_alone: false, survey, request };
+        let idle = Self {
+            names: String::new(),
+            is_voter: false,
+            forgets_alone: false,
+            admitted: None,
+            survey,
+            request,
+        };
         match &settings.joining {
             _ if raft.role() != RoleName::Blank => idle,
             settings::Joining::Forms => idle,
@@ -78,6 +88,12 @@ impl Joining {
     /// Whether the member may still be added.
     pub const fn is_asking(&self) -> bool {
         self.survey.is_running() || self.request.is_running()
+    }
+
+    /// Whether the member has no cluster that could have removed it.
+    pub fn is_outside<M: StateMachine>(&self, node: &HostNode<M>) -> bool {
+        let raft = node.raft();
+        self.is_asking() || raft.role() == RoleName::Blank && self.admitted != Some(raft.member())
     }
 
     /// Advances the request.
@@ -141,6 +157,7 @@ impl Joining {
             self.warn_if_forgetful(id);
         }
         if let Some(Ok(())) = outcome {
+            self.admitted = Some(member);
             self.warn_if_forgetful(id);
         }
         match outcome {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use coracle::{Epoch, Index, MemberId, RoleName, StateMachine, Ticks};
+use coracle::{Epoch, Index, MemberId, StateMachine, Ticks};
 use log::{info, warn};
 
 use super::joining::resolve_servers;
@@ -48,16 +48,16 @@ impl Removal {
         Self { inquiries, listen, joined, interval, ask_at: None, check: Task::NONE }
     }
 
-    /// Returns the result of a check. A member that `is_asking` to join may still be added.
+    /// Returns the result of a check. A node that `is_outside` has not been added yet.
     pub fn update<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
         contacts: &Contacts,
-        is_asking: bool,
+        is_outside: bool,
         now: Ticks,
     ) -> Option<Finding> {
         let raft = node.raft();
-        if raft.leader().is_some() || raft.role() == RoleName::Blank || is_asking {
+        if raft.leader().is_some() || is_outside {
             (self.ask_at, self.check) = (None, Task::NONE);
             return None;
         }
@@ -96,12 +96,14 @@ impl Removal {
                 }
             }
             let mut listed = inquiries.members(&others, ANSWER_LIMIT).await.ok()?;
+            // A blank member was admitted, but has never heard its leader.
+            let epoch = if epoch == Epoch(0) { listed.epoch } else { epoch };
             if listed.epoch != epoch {
                 // Another cluster has a member's address, and may always answer first.
                 listed = inquiries.find_list(&others, ANSWER_LIMIT, |it| it.epoch == epoch).await?;
             }
             let listing = Listing::follow(listed, &[], &others, &inquiries, ANSWER_LIMIT).await;
-            if !known.is_removed_by(&listing) {
+            if !(Known { epoch, ..known }).is_removed_by(&listing) {
                 return Some(Finding::NotRemoved(listing));
             }
             warn!(
