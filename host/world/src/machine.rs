@@ -255,10 +255,6 @@ impl Machine {
             .put_in(delay, Event::Machine { place: self.place, life: self.life, chore });
     }
 
-    pub fn uptime(&self) -> Duration {
-        Duration::from_micros(self.clock.shows(self.now().0).saturating_sub(self.run.started))
-    }
-
     pub fn start(&mut self) {
         self.kill();
         (self.has_power, self.exit) = (true, None);

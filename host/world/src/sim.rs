@@ -337,12 +337,6 @@ impl Sim {
         self.status(id).map_or_else(on_disk, |status| status.durable.0 > 0)
     }
 
-    /// The time since a member was last started, by its own clock.
-    #[must_use]
-    pub fn uptime(&self, id: u32) -> Duration {
-        self.machine(id).uptime()
-    }
-
     /// How often a machine has synced its files.
     #[must_use]
     pub fn syncs(&self, id: u32) -> u64 {

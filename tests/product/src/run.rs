@@ -22,7 +22,7 @@ use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
-use coracle::Key;
+use coracle::{Epoch, Key, Status};
 use coracle_devices::chance::Chance;
 use coracle_server::Keyring;
 use coracle_store::Client;
@@ -203,6 +203,7 @@ impl Run {
             self.persist("raising the level", || client.need_versions());
             self.use_versions();
         }
+        self.restart_rival_founders();
         if self.plan.has(Dimension::EarlyFailure) {
             // A running node is added within round trips and syncs, whatever the heartbeat is.
             self.sim.sleep(
@@ -234,6 +235,24 @@ impl Run {
             // The option is for the first start only.
             self.sim.configure(id, Spec::end_first_start);
             self.sim.sleep(self.up_to(self.plan.election()) * self.pick(&[0, 0, 1, 2]));
+        }
+    }
+
+    /// Empties the directories of nodes whose own first start has lost, as the manual says.
+    fn restart_rival_founders(&self) {
+        let leader = self.sim.leader().and_then(|id| self.sim.status(id));
+        let Some(leader) = leader.filter(|_| self.plan.has(Dimension::FirstStart)) else { return };
+        let has_lost =
+            |it: Status| ![leader.epoch, Epoch(0)].contains(&it.epoch) && it.commit.0 == 0;
+        let mut rivals = self.members();
+        rivals.retain(|id| leader.commit.0 > 0 && self.sim.status(*id).is_some_and(has_lost));
+        for id in &rivals {
+            self.sim.kill(*id);
+            self.sim.wipe(*id);
+            self.sim.start(*id);
+        }
+        if !rivals.is_empty() {
+            self.settle();
         }
     }
 

@@ -72,16 +72,10 @@ impl Run {
         let leader = self.sim.leader().and_then(|id| self.sim.status(id));
         let Some(leader) = leader.filter(|_| self.may_lose_data.get()) else { return };
         for id in self.members().into_iter().filter(|id| !self.voters().contains(id)) {
-            // One that is still blank may have been admitted just before its voters were lost.
-            let leader_id = leader.member.id.0;
-            let is_older = self.sim.uptime(id) > self.sim.uptime(leader_id);
-            let listed = self.sim.members_at(leader_id);
-            let is_stray = |it: Status| match it.condition {
-                Condition::Blank => {
-                    is_older && listed.iter().all(|other| other.member != it.member)
-                }
-                _ => it.epoch != leader.epoch,
-            };
+            // One that was still blank has noticed, and ended.
+            self.restart_if_dropped(id);
+            let is_stray =
+                |it: Status| it.epoch != leader.epoch && it.condition != Condition::Blank;
             if self.sim.status(id).is_some_and(is_stray) {
                 self.sim.start(id);
             }

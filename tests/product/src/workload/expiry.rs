@@ -75,9 +75,9 @@ fn observe(run: &Run, client: &mut Client, Expiring { key, span, is_leased, sent
             },
             Err(_) => continue,
         };
-        // A new leader restarts the timers of leases.
-        let longest =
-            span.mul_f64(if *is_leased { 2.55 } else { 1.03 }) + SLACK + run.plan.election();
+        // A new leader restarts the timers of leases, and an expiry may wait for a snapshot's syncs.
+        let delay = SLACK + run.plan.election() + 8 * run.plan.spec.sync;
+        let longest = span.mul_f64(if *is_leased { 2.55 } else { 1.03 }) + delay;
         if served + left > longest {
             run.sim.fail(format!(
                 "{key} of {span:?} expires late: it has {left:?} left after {served:?} of service"

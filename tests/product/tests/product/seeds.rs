@@ -80,6 +80,9 @@ fn seeds_that_have_found_faults_in_all_dimensions_keep_every_promise() {
         28_100_503_365,
         28_100_507_542,
         28_100_606_487,
+        28_100_704_492,
+        28_100_804_718,
+        28_100_805_519,
     ] {
         let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
         assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");
