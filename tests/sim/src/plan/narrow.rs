@@ -22,7 +22,8 @@ impl Plan {
     pub fn narrowness(&self, weather: &Weather) -> Option<Narrowness> {
         let span = weather.round_trip();
         // Leave capacity for heartbeats and their replies, or no cluster could work.
-        let heartbeats = span.0 / (self.timing.heartbeat.0 * self.tick.0);
+        let own = self.timings.iter().flatten().map(|timing| timing.heartbeat).min();
+        let heartbeats = span.0 / (own.unwrap_or(self.timing.heartbeat).0 * self.tick.0);
         Some(Narrowness { datagrams: self.link_burst? + 2 * heartbeats, span })
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::mem;
 
-use coracle::{Condition, Epoch, Index, RoleName, Term};
+use coracle::{Condition, EntryKind, Epoch, Index, RoleName, Term};
 
 use super::{Event, Outcome, Run, outgrow, rollback};
 use crate::clock::TRUE_RATE;
@@ -17,6 +17,7 @@ use crate::queue::Micros;
 /// State tracked since the faults stopped.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Calm {
+    began: Micros,
     term: Term,
     /// The lagging nodes' total progress at the last check, and the number of checks.
     seen: u64,
@@ -32,7 +33,7 @@ pub(super) struct Calm {
     waits: u32,
     /// Whether the election has had more time after a split vote.
     has_retried: bool,
-    /// Whether two nodes have been candidates in one term.
+    /// Whether two nodes have been candidates in one term, while their timers allowed for slow links.
     has_split: bool,
 }
 
@@ -43,7 +44,13 @@ impl Run {
         let term = self.highest_term();
         self.led_since = self.queue.now();
         let NetworkCounts { chunks_squeezed, chunks_carried, .. } = self.network.counts;
-        self.calm = Some(Calm { term, chunks_squeezed, chunks_carried, ..Calm::default() });
+        self.calm = Some(Calm {
+            began: self.queue.now(),
+            term,
+            chunks_squeezed,
+            chunks_carried,
+            ..Calm::default()
+        });
         self.network.weather = self.plan.calm;
         self.network.cut(Partition::Whole, None, self.hosts.len());
         self.network.filters = Filters::default();
@@ -149,7 +156,10 @@ impl Run {
             let term = peer.raft().hard_state().term;
             let rivals =
                 all.filter(|it| it.role() == RoleName::Candidate && it.hard_state().term == term);
-            calm.has_split |= rivals.count() > 1;
+            // Just after the faults, round trips were still measured under them.
+            let is_slow = self.plan.slowness.longest > Micros(0)
+                || self.queue.now().since(calm.began) < self.plan.pace();
+            calm.has_split |= is_slow && rivals.count() > 1;
         }
     }
 
@@ -182,7 +192,7 @@ impl Run {
     /// Whether the election gets one more try. Yielding makes split votes rare on slow links, but
     /// cannot rule them out, and one costs as many round trips as an election is allowed.
     fn retries_split_vote(&mut self, then: Event) -> bool {
-        let is_due = self.plan.slowness.longest > Micros(0) && self.leader().is_none();
+        let is_due = self.leader().is_none();
         let Some(calm) = self.calm.as_mut().filter(|it| is_due && it.has_split && !it.has_retried)
         else {
             return false;
@@ -268,7 +278,8 @@ impl Run {
         let mut upgraded = self.plan.levels.iter().flat_map(|levels| &levels.old);
         let awaits_level =
             !self.records.endings.has_begun && upgraded.any(|(node, _)| self.hung == Some(*node));
-        let is_excused = has_lost || !is_roomy || self.is_divided() || awaits_level;
+        let is_excused =
+            has_lost || !is_roomy || self.is_divided() || awaits_level || self.is_reserve_spent();
         ensure(12, waiting == 0 || is_excused, || {
             format!("{waiting} clients wait for an answer although all is well")
         })
@@ -322,6 +333,10 @@ impl Run {
             format!("narrow links took {carried} chunks of snapshots and dropped {lost}")
         })?;
         if self.is_divided() {
+            return Ok(());
+        }
+        if self.is_reserve_spent() {
+            self.counts.add("logs that first entries have filled for good", 1);
             return Ok(());
         }
         let Some(leader) = self.leader() else {
@@ -392,6 +407,27 @@ impl Run {
         let grown = self.highest_term().0.saturating_sub(before.0);
         self.counts.add("terms after the faults", grown);
         ensure(12, grown <= MOST_TERMS, || format!("{grown} terms passed after the faults"))
+    }
+
+    /// Whether leaders that died before they committed have used up the log's whole reserve, and the
+    /// members are no longer the founders. The leader then has no safe way to commit.
+    fn is_reserve_spent(&self) -> bool {
+        let Some(peer) = self.leader().and_then(|it| self.hosts[it].peer.as_ref()) else {
+            return false;
+        };
+        let raft = peer.raft();
+        let (last, slots) = (raft.last().index.0, raft.status().limits.log_entries);
+        let is_command =
+            |index| raft.entry(Index(index)).is_none_or(|it| it.kind == EntryKind::Command);
+        let is_here =
+            |member: &coracle::Member| self.is_alive(member.member, raft.hard_state().epoch);
+        let has_founders = raft.configuration().index == Index(1)
+            && raft.configuration().members.iter().all(is_here);
+        raft.commit() == raft.base().index
+            && raft.last().term < raft.term()
+            && slots.used == slots.bound
+            && !(last + 1 - u64::from(slots.bound) / 4..=last).any(is_command)
+            && !has_founders
     }
 
     /// Whether any node has restarted without its data.

@@ -70,6 +70,13 @@ impl Run {
         let is_far =
             self.plan.has_load && (self.plan.slowness.longest > Micros(0) || self.plan.ballast > 0);
         let pause = if is_far { pause.max(self.network.weather.round_trip()) } else { pause };
+        // Long commands leave little of the log, and a quota of one makes any snapshot slow.
+        let own = self.leader().and_then(|it| self.plan.own_of(it, self.hosts[it].life));
+        let is_throttled = self.plan.has_load
+            && self.plan.long_bytes > 0
+            && own.is_some_and(|own| own.snapshot_chunks == 1);
+        let heartbeat = Micros(self.plan.timing.heartbeat.0 * self.plan.tick.0);
+        let pause = if is_throttled { pause.max(Micros(heartbeat.0 / 2)) } else { pause };
         self.queue.put_in(pause.plus(Micros(1)), Event::Load);
         let Some(leader) = self.leader() else { return Ok(()) };
         if self.plan.has_load && self.recruited.is_none() {

@@ -68,7 +68,14 @@ impl Run {
         let is_heard = raft
             .peers()
             .all(|peer| peer.progress.is_some_and(|progress| progress.silent_for < patience));
-        raft.copies() == Some(servers) && is_heard && (0..self.hosts.len()).all(is_alike)
+        // A founder that started late must have its vote.
+        let has_all_votes = !raft.is_changing()
+            && raft.configuration().members.len() == self.hosts.len()
+            && raft.commit() >= raft.configuration().index;
+        raft.copies() == Some(servers)
+            && has_all_votes
+            && is_heard
+            && (0..self.hosts.len()).all(is_alike)
     }
 
     /// On slow links, an election takes several more round trips.
