@@ -85,6 +85,19 @@ fn a_vote_is_granted_again_to_the_same_candidate_and_to_no_other() {
     }
 }
 
+/// After a restart it refuses new candidates for a while, and its first reply may have been lost.
+#[test]
+fn a_vote_is_repeated_while_other_candidates_are_ignored() {
+    let mut witness = follower();
+    witness.tick(Ticks(LOYALTY));
+    let request = VoteRequest { term: Term(6), last: SEEN, is_handover: false };
+    for _ in 0..2 {
+        tell(&mut witness, OTHER, &Message::Vote(request));
+        assert_eq!(said(&mut witness), Some((Kind::VoteReply, Some(true), None)));
+        witness.hear();
+    }
+}
+
 /// A candidate that lacks entries hears that another server's would be enough.
 #[test]
 fn a_witness_lends_nothing_but_hope_to_a_candidate_that_lacks_what_it_has_seen() {
