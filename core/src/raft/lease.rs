@@ -111,6 +111,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if self.reads.resend_at() == Ticks::NEVER {
             self.sends.remove(peer);
         }
+        // A grant exists only in the tagged form.
+        self.links.get(peer).filter(|link| link.inside)?;
         self.seal_body(peer, Kind::Promise, buffer, |writer| body::write_promise(&grant, writer))
     }
 
