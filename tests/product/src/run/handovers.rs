@@ -1,6 +1,7 @@
 //! The leader must hand over while one of its possible successors has `--never-lead`.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use super::Run;
 use super::outages::FOREVER;
@@ -24,6 +25,10 @@ pub(super) fn episode(run: &Rc<Run>) {
         1 => _ = run.persist("a transfer to any successor", || run.operator().transfer(None)),
         _ => {
             run.sim.stop(leader);
+            if run.sim.leader().is_none() && run.plan.has(Dimension::Seals) {
+                // Vote requests that overtake their handshakes are repeated after a heartbeat.
+                run.sim.sleep(Duration::from_micros(run.plan.spec.timing.heartbeat.0 * 5 / 4));
+            }
             // A leader waits at most a second for its successor.
             if run.sim.leader().is_none() && !run.plan.has(Dimension::SlowDisks) {
                 run.sim.fail(format!("node {leader} has stopped without handing over"));

@@ -9,7 +9,7 @@ use coracle::{Condition, EntryKind, Epoch, Index, RoleName, Term};
 use super::{Event, Outcome, Run, outgrow, rollback};
 use crate::clock::TRUE_RATE;
 use crate::invariants::{Verdict, ensure};
-use crate::network::{Filters, NetworkCounts, Partition};
+use crate::network::{Filters, Partition};
 use crate::peer::Peer;
 use crate::plan::Tables;
 use crate::queue::Micros;
@@ -25,9 +25,8 @@ pub(super) struct Calm {
     /// How often clients were given more time, and how far transfers had advanced by then.
     tours: u32,
     transferred: u64,
-    /// The chunks that links had dropped and carried when the faults stopped.
+    /// The chunks that links had dropped when the faults stopped.
     pub(super) chunks_squeezed: u64,
-    pub(super) chunks_carried: u64,
     /// When a node last knew of a leader, and how often the wait for a new one was extended.
     followed_at: Micros,
     waits: u32,
@@ -43,14 +42,9 @@ impl Run {
         self.note(|| "the faults stop".to_owned());
         let term = self.highest_term();
         self.led_since = self.queue.now();
-        let NetworkCounts { chunks_squeezed, chunks_carried, .. } = self.network.counts;
-        self.calm = Some(Calm {
-            began: self.queue.now(),
-            term,
-            chunks_squeezed,
-            chunks_carried,
-            ..Calm::default()
-        });
+        let chunks_squeezed = self.network.counts.chunks_squeezed;
+        self.calm =
+            Some(Calm { began: self.queue.now(), term, chunks_squeezed, ..Calm::default() });
         self.network.weather = self.plan.calm;
         self.network.cut(Partition::Whole, None, self.hosts.len());
         self.network.filters = Filters::default();

@@ -80,6 +80,9 @@ impl Run {
         };
         let may_change =
             plan.is_operated || plan.is_first_start || plan.is_outgrown || plan.has_rollback;
-        !may_change && !self.has_lost() && (0..plan.founders).any(is_willing)
+        !may_change
+            && !self.has_lost()
+            && self.are_members_there()
+            && (0..plan.founders).any(is_willing)
     }
 }

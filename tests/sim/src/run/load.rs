@@ -34,7 +34,7 @@ impl Run {
 
     /// Whether every member's listed incarnation still exists. A node that ran from a wrong
     /// directory may have been replaced by the incarnation that it had there.
-    fn are_members_there(&self) -> bool {
+    pub(super) fn are_members_there(&self) -> bool {
         let peers = self.hosts.iter().filter_map(|host| host.peer.as_ref());
         let Some(newest) = peers.max_by_key(|peer| peer.raft().commit()) else { return true };
         let hard = |disk: &crate::disk::Shared| disk.0.borrow().durable().hard;
@@ -125,9 +125,8 @@ impl Run {
                 .any(|it| it.part == Part::Recruit && may_vote(it, members))
         });
         // Commands wait for a transfer only for a bounded time, which a saturated link can exceed.
-        let (now, before) = (&self.network.counts, self.calm.unwrap_or_default());
-        let is_saturated = (now.chunks_squeezed - before.chunks_squeezed) * 10
-            > now.chunks_carried - before.chunks_carried;
+        let before = self.calm.map_or(0, |calm| calm.chunks_squeezed);
+        let is_saturated = self.network.counts.chunks_squeezed > before;
         let has_waited = leader.is_some_and(|it| it.raft().counters().transfers_awaited > 0);
         let is_too_slow = is_saturated && has_waited;
         ensure(12, !(is_late && waits) || is_too_slow, || {

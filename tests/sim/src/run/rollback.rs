@@ -50,10 +50,16 @@ impl Run {
     }
 
     /// Whether the leader of this term can still detect the rollback. A snapshot in flight may have
-    /// restored everything that the node had acknowledged.
+    /// restored everything that the node had acknowledged, or the node may have been removed.
     fn is_exposed(&self, term: Term, acknowledged: Index) -> bool {
         let lacks = |node: usize| self.disks[node].0.borrow().durable().end() < acknowledged;
-        self.restored.is_some_and(lacks) && self.leading_term() == Some(term)
+        let is_member = |node: usize| {
+            let leader = self.leader().and_then(|leader| self.hosts[leader].peer.as_ref());
+            let mut members = leader.into_iter().flat_map(|it| &it.raft().configuration().members);
+            members.any(|it| it.member.id == self.plan.ids[node])
+        };
+        self.restored.is_some_and(|node| lacks(node) && is_member(node))
+            && self.leading_term() == Some(term)
     }
 
     /// Handles the stop of the restored node.

@@ -140,7 +140,7 @@ impl Run {
         self.failure = Some(failure);
         if since >= pace.times(self.borne_within(failure.kind)) {
             self.counts.add("single failures that were borne", 1);
-            ensure(12, committed > before, || {
+            ensure(12, committed > before || self.waits_for_install(failure.kind), || {
                 format!(
                     "nothing is committed since n{} alone has failed: {:?}",
                     failure.node, failure.kind
@@ -148,6 +148,18 @@ impl Run {
             })?;
         }
         Ok(left.min(pace))
+    }
+
+    /// Whether commands wait for a hung follower that has received a snapshot one chunk at a time.
+    /// The wait is in proportion to that transfer.
+    fn waits_for_install(&self, kind: Kind) -> bool {
+        let leader = self.leader().and_then(|leader| self.hosts[leader].peer.as_ref());
+        leader.filter(|_| kind == Kind::Hangs).is_some_and(|leader| {
+            let raft = leader.raft();
+            raft.is_sending_snapshot()
+                && raft.counters().transfers_awaited > 0
+                && raft.status().limits.window_bytes < u32::from(raft.sizes().datagram)
+        })
     }
 
     fn mend(&mut self, failure: Failure) -> Micros {

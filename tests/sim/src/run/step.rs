@@ -355,7 +355,7 @@ impl Run {
         let decoded = decode(datagram, &Checksum);
         let (header, message) = decoded.map_err(|error| Violation {
             invariant: 15,
-            seen: format!("n{node} sends {} bytes that are {error:?}", datagram.len()),
+            seen: format!("n{node} sends {datagram:02x?}, which is refused as {error:?}"),
         })?;
         // The checksum was already verified, so omit it here.
         let length = encode(&header, &message, &Unsealed, &mut self.again);
