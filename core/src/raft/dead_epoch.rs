@@ -20,7 +20,7 @@ use crate::message::{HelloReply, Standing};
 use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::{Condition, count};
-use crate::types::{EntryId, Epoch, Incarnation, Index, MemberId, Nonce};
+use crate::types::{EntryId, Epoch, Incarnation, Index, MemberId, NodeId, Nonce};
 
 /// The state of the rounds. The answers are stored in the links.
 #[derive(Clone, Copy, Debug, Default)]
@@ -125,11 +125,25 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let id = self.id_of(peer);
         let is_learner = |it: &Member| it.member.id == id && it.part == Part::Learner;
         let members = &self.configuration.members;
-        let is_settled = !members.is_empty() && self.configuration.index <= self.commit;
-        let is_removed = is_settled && members.iter().all(|it| it.member.id != id);
+        let is_removed = || {
+            !members.is_empty()
+                && members.iter().all(|it| it.member.id != id)
+                && !self.may_be_leaving(id)
+        };
         let never_votes = !self.hard.incarnation.is_stored() && members.iter().any(is_learner);
-        let is_ignored = !self.others.contains(&id) && (is_removed || never_votes);
+        let is_ignored = !self.others.contains(&id) && (never_votes || is_removed());
         self.is_first_of_id(peer) && !is_ignored
+    }
+
+    /// Whether the latest configuration is not known to be committed, and the one before it, which
+    /// always is, names this id.
+    #[inline(never)]
+    fn may_be_leaving(&self, id: NodeId) -> bool {
+        let index = self.configuration.index;
+        index > self.commit && {
+            let before = self.configuration_at(index.previous());
+            before.members.is_empty() || before.members.iter().any(|it| it.member.id == id)
+        }
     }
 
     /// If an id has two links, the first one stores the node's answer.
