@@ -121,9 +121,16 @@ impl Newcomer {
         limit: Duration,
     ) -> Result<Index, String> {
         let id = self.member.id;
-        let deadline = Instant::now() + limit;
+        let started = Instant::now();
+        let deadline = started + limit;
         loop {
-            let now = match session.members() {
+            // A member whose disk hangs keeps answering with an old list.
+            let list = if started.elapsed() < ASK_LEADER_AFTER {
+                session.members()
+            } else {
+                session.listing(ASK_LEADER_AFTER).map(|it| it.list)
+            };
+            let now = match list {
                 Ok(list) => match list.find(self.member).map(|named| named.part) {
                     Some(now) if now == part && list.is_settled() => return Ok(list.version),
                     Some(now) => format!("node {id} is a {now}"),
@@ -211,3 +218,4 @@ pub fn say(step: &str) {
 }
 
 const PAUSE: Duration = Duration::from_millis(50);
+const ASK_LEADER_AFTER: Duration = Duration::from_secs(2);
