@@ -379,8 +379,12 @@ impl Run {
             Event::AgreementDue if self.waits_for_last_leader() => Ok(()),
             Event::AgreementDue => {
                 if self.is_coming_on() {
-                    self.queue
-                        .put_in(self.plan.pace().times(calm::BETWEEN_LOOKS), Event::AgreementDue);
+                    // A retransmission timer may still go by the slow links of the faults.
+                    let pause = self.plan.pace().times(calm::BETWEEN_LOOKS);
+                    self.queue.put_in(
+                        pause.max(self.plan.slowness.longest.times(4)),
+                        Event::AgreementDue,
+                    );
                     return Ok(());
                 }
                 self.is_over = true;

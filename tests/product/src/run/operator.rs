@@ -248,6 +248,7 @@ impl Run {
         let Some(id) = self.launch(program, is_voter) else { return false };
         let wanted = if is_voter { Part::Voter } else { Part::Learner };
         let mut session = self.operator();
+        let late = self.sim.now() + self.plan.bound();
         self.persist_for(3 * self.plan.bound(), "adding a member", || {
             if let Some(Exit::Failed(why)) = self.sim.exit(id) {
                 if program != Program::Witness {
@@ -258,7 +259,13 @@ impl Run {
                 return Err(why);
             }
             self.restart_if_dropped(id);
-            let list = session.members().map_err(|failure| failure.to_string())?;
+            // A member whose disk hangs keeps answering with an old list.
+            let list = if self.sim.now() < late {
+                session.members()
+            } else {
+                session.listing(self.plan.bound()).map(|it| it.list)
+            };
+            let list = list.map_err(|failure| failure.to_string())?;
             let part = list.members.iter().find(|it| it.member.id == NodeId(id)).map(|it| it.part);
             if list.is_settled() && part == Some(wanted) {
                 Ok(())

@@ -84,6 +84,9 @@ fn seeds_that_have_found_faults_in_all_dimensions_keep_every_promise() {
         28_100_804_718,
         28_100_805_519,
         28_101_102_244,
+        28_101_304_205,
+        28_101_306_910,
+        28_101_406_229,
     ] {
         let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
         assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");

@@ -75,6 +75,7 @@ impl Run {
             !plan.is_witness(node)
                 && (last.index >= longest || needed <= plan.logs[node].slots as u64 / 2)
                 && self.hung != Some(node)
+                && (hard.epoch.0 != 0 || longest.0 == 0)
                 && lives.all(|own| !own.never_leads)
                 && last.index >= self.chronicle.committed(hard.epoch).max(self.committed())
         };

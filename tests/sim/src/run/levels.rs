@@ -97,8 +97,9 @@ impl Run {
         }
         let members = &raft.configuration().members;
         // A node that has not run a turn yet was never observed.
-        for host in self.hosts.iter().filter(|host| has_new && host.life == 1 && host.known > 1) {
-            host.peer.iter().for_each(|peer| self.records.endings.know(peer.raft().member()));
+        for host in self.hosts.iter().filter(|host| has_new && host.known > 1) {
+            let blank = host.peer.iter().filter(|peer| peer.raft().role() == RoleName::Blank);
+            blank.for_each(|peer| self.records.endings.know(peer.raft().member()));
         }
         // A witness applies nothing, so its level does not matter.
         let servers = members.iter().filter(|member| !member.is_witness() && has_new);

@@ -172,7 +172,9 @@ impl Run {
     pub(super) fn may_lose(&self, node: usize) -> bool {
         let holds = |place: usize| {
             let hard = self.disks[place].0.borrow().durable().hard;
-            place != node && hard.is_some_and(|hard| hard.epoch.0 != 0)
+            // A witness may know no later members, and would then follow the blank founders.
+            let is_sure = !self.plan.is_witness(place) || self.hosts.len() == self.plan.founders;
+            place != node && is_sure && hard.is_some_and(|hard| hard.epoch.0 != 0)
         };
         let is_founder = node < self.plan.founders;
         if is_founder && !(0..self.plan.founders).any(holds) {
