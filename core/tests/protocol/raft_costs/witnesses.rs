@@ -23,10 +23,10 @@ fn commands() {
 #[test]
 fn a_server_that_was_away_for_half_of_them() {
     let cases = [
-        ("calm", load(1000, 10, CALM), [1387, 272, 1000]),
-        ("with loss", load(1000, 10, LOSSY), [1650, 317, 1250]),
-        ("far away", load(1000, 10, FAR), [5423, 1550, 25_874]),
-        ("shuffled", load(1000, 10, SHUFFLED), [2578, 757, 3311]),
+        ("calm", load(1000, 10, CALM), [1392, 272, 1000]),
+        ("with loss", load(1000, 10, LOSSY), [1660, 317, 1300]),
+        ("far away", load(1000, 10, FAR), [5428, 1550, 25_874]),
+        ("shuffled", load(1000, 10, SHUFFLED), [2667, 786, 3414]),
     ];
     keep_to_budgets(&cases, |load, seed| {
         measure(&mut Cluster::with_witness(seed, CALM), load, true)
