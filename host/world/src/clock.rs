@@ -48,6 +48,11 @@ impl Clock {
     pub const fn stop_until(&mut self, now: u64, until: u64) {
         *self = Self::new(until, self.shows(now), self.rate);
     }
+
+    /// Restarts a frozen clock early.
+    pub fn resume(&mut self, now: u64) {
+        self.since = self.since.min(now);
+    }
 }
 
 /// A rate within 1 %, and often at that limit.

@@ -174,11 +174,13 @@ impl Sim {
         net.network.cut(Partition::Whole, None, 0);
         net.unplugged.clear();
         net.one_way_cuts.clear();
+        let now = net.now().0;
         drop(net);
         for id in (0..self.machines()).map(id_of) {
             let mut machine = self.machine(id);
             (machine.paused_until, machine.hung_until, machine.crashes_in_write) =
                 (Micros(0), Micros(0), None);
+            machine.clock.resume(now);
             machine.disk.borrow_mut().limit(None);
             machine.schedule(
                 Micros(0),

@@ -43,7 +43,15 @@ pub(super) fn majority(run: &Rc<Run>) {
     run.sim.sleep(run.up_to(run.plan.election()) * run.pick(&[0, 1, 3]));
     let mut client = run.client_of(&run.known(left));
     client.session().limit(Duration::from_millis(run.pick(&[1000, 2000, 5000])));
-    match registers::write(run, &mut client, 0, None) {
+    let mut outcome = registers::write(run, &mut client, 0, None);
+    // A new leader on slow disks checks its quorum only after twice the time of its election.
+    if outcome.as_ref().is_err_and(|it| it.to_string().contains("is busy"))
+        && run.plan.has(Dimension::SlowDisks)
+    {
+        run.sim.sleep(10 * run.plan.spec.sync);
+        outcome = registers::write(run, &mut client, 0, None);
+    }
+    match outcome {
         Ok(_) => run.sim.fail("a write was acknowledged without a majority"),
         Err(error) => run.expect_cause("a majority is down", &error, &["majority", "out of date"]),
     }

@@ -87,6 +87,8 @@ fn seeds_that_have_found_faults_in_all_dimensions_keep_every_promise() {
         28_101_304_205,
         28_101_306_910,
         28_101_406_229,
+        28_101_500_003,
+        28_101_508_320,
     ] {
         let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
         assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");
