@@ -217,7 +217,7 @@ impl Run {
         let is_slow = self.plan.is_sealed || self.plan.slowness.longest > Micros(0) || is_sending;
         let is_waiting = self.clients.iter().any(crate::clients::Client::is_waiting);
         if let Some(calm) = self.calm.as_mut().filter(|_| is_slow && is_waiting)
-            && calm.tours < MOST_TOURS
+            && calm.tours < if is_sending { MOST_LOOKS } else { MOST_TOURS }
         {
             calm.tours += 1;
             self.counts.add("looks at clients that still looked for the leader", 1);

@@ -55,7 +55,7 @@ impl Run {
     pub(super) fn on_siege(&mut self) -> Verdict {
         let leader = self.leader();
         ensure(12, leader.is_some(), || "there is no leader to take away".to_owned())?;
-        let Some(leader) = leader else { return Ok(()) };
+        let Some(leader) = leader.filter(|it| self.can_be_followed(*it)) else { return Ok(()) };
         self.counts.add("dead leaders whose heartbeats go on", 1);
         // Keep it down for now.
         self.hosts[leader].has_ended = true;
@@ -71,11 +71,12 @@ impl Run {
         ensure(12, self.leader().is_some(), || {
             "nobody leads, as a dead leader's heartbeats are repeated".to_owned()
         })?;
-        let Some(node) = self.besieged.take() else { return Ok(()) };
-        let host = &mut self.hosts[node];
-        host.has_ended = false;
-        let life = host.life;
-        self.queue.put_in(Micros(0), Event::Start { node, life });
+        if let Some(node) = self.besieged.take() {
+            let host = &mut self.hosts[node];
+            host.has_ended = false;
+            let life = host.life;
+            self.queue.put_in(Micros(0), Event::Start { node, life });
+        }
         self.expect();
         Ok(())
     }
