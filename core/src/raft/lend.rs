@@ -61,16 +61,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Queues a reply unless another is pending, which may be a vote; the request will be retried.
-    /// Otherwise two candidates that ask each other in lockstep would never receive each other's
-    /// votes.
-    #[inline(never)]
-    fn owe_later(&mut self, peer: usize, owed: Owed) {
-        if self.links.get(peer).is_some_and(|link| link.reply.is_none()) {
-            self.owe(peer, owed);
-        }
-    }
-
     /// Retries the unanswered requests for entries.
     pub(super) fn ask_lenders_again(&mut self) {
         let (Role::PreCandidate(Campaign { asked, .. }) | Role::Candidate(Campaign { asked, .. })) =

@@ -264,6 +264,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
+    /// Queues a reply unless another is pending, which may be a vote; the request will be retried.
+    /// Otherwise two candidates that ask each other for entries in lockstep would never receive
+    /// each other's votes.
+    #[inline(never)]
+    pub(super) fn owe_later(&mut self, peer: usize, owed: Owed) {
+        if self.links.get(peer).is_some_and(|link| link.reply.is_none()) {
+            self.owe(peer, owed);
+        }
+    }
+
     /// Discards pending replies when a term ends.
     #[inline(never)]
     pub(super) fn forget_replies(&mut self) {

@@ -106,13 +106,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Queues a reminder, unless that would replace another reply.
-    pub(super) fn remind(&mut self, peer: usize) {
-        if !self.replies.contains(peer) {
-            self.owe(peer, Owed::Reminder);
-        }
-    }
-
     pub(super) fn write_reminder(&mut self, peer: usize, buffer: &mut [u8]) -> Option<usize> {
         let index = self.acknowledged_by(peer);
         self.links.get(peer).filter(|link| link.inside && index > Index::ZERO)?;

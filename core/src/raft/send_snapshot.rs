@@ -7,6 +7,7 @@ use rand_core::Rng;
 use super::Raft;
 use super::chunks::ChunkProgress;
 use super::leader::Leader;
+use super::link::Owed;
 use super::path::SMALL;
 use super::progress::Probe;
 use super::role::Role;
@@ -252,7 +253,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 if let Some(chunks) = begun {
                     self.wait_for(peer, &chunks);
                     // Replies to chunks do not reveal a log that was rolled back.
-                    self.remind(peer);
+                    self.owe_later(peer, Owed::Reminder);
                 }
             }
             // It has no space now, but may have when the timer expires.
