@@ -137,7 +137,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return count(&mut self.counters.impossible);
         }
         if self.log.last() == before {
-            // They do not fit.
+            // They do not fit. A new term soon would only disturb the lender's own campaign.
+            if let Role::Candidate(campaign) = &mut self.role {
+                campaign.patience = self.options.timing.longest_broadcast();
+            }
             return;
         }
         if !self.may_campaign() {
