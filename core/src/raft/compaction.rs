@@ -249,9 +249,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 // the last ones only after installing this one.
                 CatchUp::Sending(chunks) => self
                     .is_recent(chunks.news_at().plus(self.snapshot_time()).min(progress.heard_at)),
-                // A follower with full storage replies, but accepts nothing.
+                // A follower with full storage replies, but accepts nothing. One that has missed
+                // entries gets them only after a timeout.
                 CatchUp::Log => {
-                    self.is_recent(progress.taken_at.plus(self.write_time()))
+                    let resend = progress.timer.timeout(self.retransmission());
+                    self.is_recent(progress.taken_at.plus(self.write_time()).plus(resend))
                         && progress.matched < self.base_behind_snapshot()
                 }
                 CatchUp::Wanting => false,

@@ -325,7 +325,7 @@ impl RetransmissionTimer {
     /// doubling every time would push the mean wait to the ceiling.
     #[cfg_attr(target_pointer_width = "64", inline)]
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
-    fn timeout(&self, Limits { floor, ceiling, .. }: Limits) -> Ticks {
+    pub(crate) fn timeout(&self, Limits { floor, ceiling, .. }: Limits) -> Ticks {
         if self.round_trip.smoothed().is_none() {
             return ceiling;
         }

@@ -260,7 +260,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             ChunkOutcome::TooLarge => {
                 let beats = u64::from(chunks.next).saturating_mul(PAUSE) / quota.max(1);
                 chunks.start_over(link.number);
-                progress.path.on_answer(reply.echo, false);
+                if progress.path.in_doubt != 0 {
+                    progress.path.on_answer(reply.echo, false);
+                }
                 progress.timer.back_off();
                 let pause = Ticks(heartbeat.0.saturating_mul(beats.max(1)));
                 progress.timer.put_off(now.plus(pause));
