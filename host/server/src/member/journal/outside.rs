@@ -163,8 +163,8 @@ fn tell_missing<M: StateMachine>(node: &HostNode<M>, missing: &str) {
 }
 
 const EXPECTED: &str = "this node holds no data, but an existing cluster has it as a member, so it starts no new \
-    one. It joins when that cluster has a leader. To start an empty cluster instead, stop that one's nodes; if one \
-    has halted (see `coracle status` of each), see `coracle recover`";
+    one. It joins when that cluster has a leader. To start an empty cluster instead, stop that one's nodes and \
+    restart this one; if one has halted (see `coracle status` of each), see `coracle recover`";
 const OTHER_IDS: &str = "another node was started with a different list of nodes";
 const STORING: &str = "nodes that store nothing form a cluster only when all are running, since none can know what \
     another one has forgotten; to begin with a majority, start each with --data-dir DIRECTORY and --first-start";
