@@ -230,6 +230,19 @@ mod tests {
     }
 
     #[test]
+    fn unused_replies_add_up_to_a_limit() {
+        let mut forwarder = Forwarder::new();
+        let peer = loopback(1).into();
+        for number in 1..=10_000 {
+            forwarder.takes(peer, &request(9, number, Want::Open), false, Ticks(0));
+        }
+        let passed = (0..10_000).filter_map(|_| forwarder.asker(ClientId(9), 10_000)).count();
+        assert_eq!(passed, usize::from(MOST_REPLIES));
+        forwarder.takes(peer, &request(9, 10_001, Want::Open), false, Ticks(0));
+        assert_eq!(forwarder.asker(ClientId(9), 10_001), Some(peer), "the next one is answered");
+    }
+
+    #[test]
     fn what_every_node_answers_is_not_passed_on() {
         let mut forwarder = Forwarder::new();
         let here = loopback(1).into();
