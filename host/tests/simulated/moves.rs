@@ -162,6 +162,33 @@ fn a_replacement_that_cannot_go_on_says_what_was_done_and_goes_on_when_it_is_ask
 }
 
 #[test]
+fn a_replacement_goes_on_although_a_deposed_leader_keeps_answering() {
+    let flags = [&["--log=info", "--controlled"], CALM].concat();
+    let mut cluster = Cluster::of(3).spare(1).durable().with(&flags).form();
+    let mut newcomer = cluster.spawn(3, &["--wait-to-be-added"]);
+    newcomer.expect(&format!("listening on {}", cluster.server(3)));
+    let meets = [1, 2, 3, 4].map(|id| format!("meet {id}={}; ", cluster.server(id - 1)));
+    let control = |node: &mut Process, line: &str| {
+        node.send(line);
+        node.expect(&format!("ok {line}"));
+    };
+    control(&mut newcomer, &format!("{}cut 1,2,3", meets[..3].concat()));
+    let leader = cluster.leader();
+    let (old, servers) = (cluster.id(leader).to_string(), cluster.servers());
+    let mut replace =
+        Process::start(&["member", "replace", &old, &cluster.server(3), "--servers", &servers]);
+    assert!(eventually(|| members(&cluster).len() == 4));
+    let others: Vec<usize> = (0..4).filter(|index| *index != leader).collect();
+    let meet: String = others.iter().map(|index| meets[*index].as_str()).collect();
+    let ids: Vec<String> = others.iter().map(|index| (index + 1).to_string()).collect();
+    let listening = format!("listening on {}", cluster.server(leader));
+    cluster[leader].expect(&listening);
+    control(&mut cluster[leader], &format!("{meet}cut {}", ids.join(",")));
+    control(&mut newcomer, "heal");
+    assert_eq!(replace.status().code(), Some(0), "{}", replace.errors());
+}
+
+#[test]
 fn where_nothing_is_stored_a_node_is_added_as_a_learner_only_and_replaces_no_voter() {
     let trio = Cluster::steady(&[]);
     let [port] = free_ports();

@@ -35,6 +35,8 @@ fn a_node_without_room_for_the_leaders_snapshot_says_so_and_gets_it_when_there_i
         sim.start(3);
         until_logged(sim, 3, "Node 3 cannot catch up: it has no room for the leader's snapshot");
         assert_eq!(get(sim, 1, "key199"), Some(value()));
+        sim.sleep(Duration::from_secs(60));
+        assert!(!sim.log(until_leader(sim)).contains("MTU"), "the network is not at fault");
         sim.limit_disk(3, None);
         let commit = sim.status(until_leader(sim)).unwrap().commit;
         sim.until("node 3 has caught up", || {
