@@ -12,7 +12,7 @@ use std::time::Duration;
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use axum::{Extension, Router};
-use coracle_product::{Changes, Gateway, Seen, Sim, Step, check_gateways};
+use coracle_product::{Changes, Gateway, Seen, Sim, Spec, Step, check_gateways};
 use coracle_server::{Handle, Session};
 use coracle_store::Store;
 use futures_util::{FutureExt as _, StreamExt as _};
@@ -53,6 +53,11 @@ impl Backend for Local {
 }
 
 impl Api {
+    fn new(sim: &Sim, id: u32) -> Self {
+        let runtime = Builder::new_current_thread().enable_time().build().unwrap();
+        Self { sim: sim.clone(), id, process: RefCell::default(), runtime }
+    }
+
     fn process(&self) -> Option<Process> {
         let mut process = self.process.borrow_mut();
         if process.as_ref().is_none_or(|it| !it.member.is_running()) {
@@ -165,9 +170,27 @@ fn text(value: &Value) -> String {
 
 #[test]
 fn lists_watches_and_leases_keep_their_promises() {
-    // Seed 12 replaces a long value while it is listed.
-    check_gateways(&[0, 12], |sim, id| {
-        let runtime = Builder::new_current_thread().enable_time().build().unwrap();
-        Rc::new(Api { sim: sim.clone(), id, process: RefCell::default(), runtime })
+    check_gateways(&[0, 1], |sim, id| Rc::new(Api::new(sim, id)));
+}
+
+#[test]
+fn a_slow_reader_gets_the_listed_values_although_they_have_left_the_history() {
+    Sim::test(|sim| {
+        sim.cluster(1, &Spec::default());
+        sim.client(&[1]).need_versions().unwrap();
+        let api = Api::new(sim, 1);
+        // Each value fills a part of the body, so the second is rendered only when it is read.
+        let both = |byte| ["a", "b"].map(|key| (format!("list/{key}"), Some(vec![byte; 40_000])));
+        api.transact(&both(b'1')).unwrap();
+        let (process, _, body) =
+            api.send(("GET", "/v1/kv?prefix=list/", String::new()), &|| ()).unwrap();
+        api.transact(&both(b'2')).unwrap();
+        for _ in 0..20 {
+            api.change("PUT", "/v1/kv/filler", "x".repeat(1 << 20)).unwrap();
+        }
+        let bytes = api.run(&process, to_bytes(body, usize::MAX), &|| ()).unwrap().unwrap();
+        let items: Vec<Value> = serde_json::from_slice(&bytes).unwrap();
+        let firsts: Vec<u8> = items.iter().map(|it| text(&it["value"]).as_bytes()[0]).collect();
+        assert_eq!(firsts, b"11");
     });
 }
