@@ -1,5 +1,6 @@
 //! Storage on files that lose whatever a power cut can lose.
 
+mod allocation;
 mod aside;
 mod ballot;
 mod crash;
@@ -9,10 +10,14 @@ mod failing;
 mod full;
 mod hung;
 mod idle;
+mod jobs;
 mod later;
 mod lives;
+mod long_log;
 mod lost;
 mod node;
+mod reading;
+mod rig;
 mod segments;
 mod sending;
 mod simulated;
@@ -20,6 +25,8 @@ mod slow;
 mod start;
 mod stepped;
 mod waiting;
+mod watched;
+mod witness;
 
 use coracle_devices::files as fake;
 use coracle_kit::disk_script as script;
