@@ -1,6 +1,7 @@
 //! The rules, on the host: the portable ones that microcontrollers also run, and those that need `std`.
 
 mod acknowledgements;
+mod admission;
 mod epochs;
 mod failed;
 mod fingerprint;
@@ -8,13 +9,21 @@ mod hearing;
 mod leading;
 mod lending;
 mod levels;
+mod log_room;
+mod long_log;
 mod medium;
 mod members;
 mod other_cluster;
 mod portable;
 mod promises;
 mod rollback;
+mod scripted;
 mod slow;
+mod slow_writes;
+mod staging;
+mod successors;
 mod survivors;
 mod terms;
+mod timers;
 mod witnesses;
+mod write_order;

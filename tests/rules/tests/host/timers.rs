@@ -1,0 +1,38 @@
+//! The lengths of election timeouts and retransmission timeouts.
+
+use coracle::{Options, RoleName, Ticks};
+use coracle_rules::harness::{Bench, ONE, Small, THREE, TWO, options, voters};
+
+/// The election timeout of a follower. Its random part is the same in every call.
+fn election_timeout(priority: u8) -> u64 {
+    let mut options = Options { priority, ..options(TWO) };
+    (options.timing.election_min, options.timing.election_max) = (Ticks(250), Ticks(500));
+    let mut bench = Bench::tuned(&options, Small::fresh(), voters(3), (1, None), &[1]);
+    let campaigns = |_: &u64| {
+        bench.pass_unseen(Ticks(1));
+        bench.raft.role() == RoleName::PreCandidate
+    };
+    (1..=750).find(campaigns).unwrap()
+}
+
+#[test]
+fn each_point_of_priority_less_adds_a_hundredth_of_the_shortest_election_timeout() {
+    let shortest = election_timeout(100);
+    assert_eq!([90, 40, 0].map(|priority| election_timeout(priority) - shortest), [25, 150, 250]);
+}
+
+#[test]
+fn every_fourth_silence_doubles_the_retransmission_timeout_up_to_a_heartbeat() {
+    let mut bench = Bench::leader(&[1]);
+    bench.propose(b"x");
+    let mut sent_at = Vec::new();
+    for now in 0..60 {
+        let sent = if now == 0 { bench.drive() } else { bench.pass(Ticks(1)) };
+        bench.accepts(&sent, ONE);
+        if sent.appends_to(THREE).any(|(_, append)| !append.run.is_empty()) {
+            sent_at.push(now);
+        }
+    }
+    let waits: Vec<_> = sent_at.windows(2).map(|two| two[1] - two[0]).collect();
+    assert_eq!(waits, [3, 3, 3, 3, 6, 6, 6, 6, 10, 10]);
+}
