@@ -2,19 +2,26 @@
 
 mod asked;
 mod callers;
+mod cut_short;
 #[cfg(feature = "envelope")]
 mod envelope;
 mod flow_rules;
+mod heartbeats;
 #[cfg(target_pointer_width = "64")]
 mod large_log;
+mod late_replies;
 mod levels;
 #[cfg(feature = "alloc")]
 mod long;
+#[cfg(feature = "alloc")]
+mod long_admission;
 mod narrow;
 mod node_entries;
 mod node_storage;
 mod node_waiting;
 mod nomination;
+#[cfg(feature = "alloc")]
+mod paused_reads;
 mod proposals;
 mod raft_costs;
 mod raft_images;
@@ -23,6 +30,8 @@ mod raft_pace;
 mod raft_path;
 mod room;
 mod setup;
+#[cfg(target_pointer_width = "64")]
+mod small_state;
 mod snapshot_md;
 mod starts;
 mod support;
