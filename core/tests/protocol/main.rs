@@ -2,10 +2,13 @@
 
 mod asked;
 mod callers;
+mod clients;
 mod cut_short;
 #[cfg(feature = "envelope")]
 mod envelope;
 mod flow_rules;
+#[cfg(feature = "alloc")]
+mod hosts;
 mod heartbeats;
 #[cfg(target_pointer_width = "64")]
 mod large_log;
@@ -16,7 +19,10 @@ mod long;
 #[cfg(feature = "alloc")]
 mod long_admission;
 mod narrow;
+mod node_controls;
 mod node_entries;
+#[cfg(feature = "alloc")]
+mod node_reports;
 mod node_storage;
 mod node_waiting;
 mod nomination;
@@ -38,5 +44,7 @@ mod support;
 mod time;
 mod trio;
 mod undecodable;
+#[cfg(all(feature = "envelope", feature = "zeroize"))]
+mod wiping;
 mod wire_md;
 mod words;

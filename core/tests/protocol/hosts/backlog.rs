@@ -1,0 +1,38 @@
+//! A node that has paused applying still does everything else.
+
+use super::notes::{NOTE, Note};
+use super::setup::{Drive, HOST, Said, command, formed, ready};
+use crate::support::cluster::HEARTBEAT;
+
+#[test]
+fn a_paused_leader_commits_all_parts_and_answers_when_it_resumes() {
+    let (mut cluster, session) = ready([HOST; 3]);
+    cluster.node(0).pause_applying(true);
+    cluster.deliver(1, command(session, 1, &NOTE.padded(7000)));
+    cluster.pass(4 * HEARTBEAT);
+    assert_eq!(cluster.said(), []);
+    assert_eq!(cluster.node(0).machine().lengths, [0; 0]);
+    assert_eq!(cluster.node(1).machine().lengths, [7000]);
+    cluster.node(0).pause_applying(false);
+    assert_eq!(cluster.said(), [Said::Applied]);
+}
+
+#[test]
+fn a_paused_leader_sends_its_snapshot() {
+    let mut cluster = formed([HOST; 3]);
+    cluster.is_cut[2] = true;
+    let text = &"n".repeat(1000);
+    for _ in 0..100 {
+        if cluster.node(0).raft().base().index > cluster.node(2).raft().last().index {
+            break;
+        }
+        let _full = cluster.node(0).propose(&Note { text, ..NOTE });
+        cluster.pass(HEARTBEAT);
+    }
+    cluster.node(0).pause_applying(true);
+    cluster.note(NOTE);
+    cluster.is_cut[2] = false;
+    cluster.pass(10 * HEARTBEAT);
+    assert_eq!(cluster.node(2).raft().counters().snapshots_installed, 1);
+    assert!(cluster.node(0).raft().applied() < cluster.node(2).raft().applied());
+}
