@@ -6,12 +6,14 @@ mod timeouts;
 
 use coracle::message::{Answer, Message, Reply};
 use coracle::rand_core::Rng;
-use coracle::wire::{self, ClientRoute, Header, Route};
+use coracle::wire::{self, ClientRoute, DecodeError, Header, Route};
 use coracle::{
-    Checksum, Client, ClientEvent, ClientOptions, ClusterId, Epoch, NodeId, Server, Ticks,
+    Checksum, Client, ClientDropped, ClientEvent, ClientOptions, ClusterId, Epoch, MachineClient,
+    NodeId, Server, Ticks,
 };
 
 use crate::support::seeded::Random;
+use crate::support::sum::Sum;
 
 type Asker<R = Random> = Client<u8, Checksum, R, 3, 64>;
 
@@ -44,4 +46,11 @@ fn answer<R: Rng>(client: &mut Asker<R>, delay: u64, answer: Answer<'_>) {
     let mut buffer = [0; 1200];
     let length = wire::encode(&header, &reply, &Checksum, &mut buffer).unwrap();
     client.step(to, &buffer[..length]).unwrap();
+}
+
+#[test]
+fn the_older_name_of_step_reports_a_drop_too() {
+    let dropped = Err(ClientDropped::Undecodable(DecodeError::TooShort));
+    assert_eq!(client().receive(1, &[]), dropped);
+    assert_eq!(MachineClient::<Sum, _, _, _, 3, 64>::new(client()).receive(1, &[]), dropped);
 }

@@ -1,7 +1,7 @@
 //! The calls with which a host or an operator steers a node.
 
-use coracle::message::{Admin, AdminAnswer, Answer, Want};
-use coracle::{NodeId, RoleName, Ticks, TransferError, Version};
+use coracle::message::{Admin, AdminAnswer, Answer, Request, Want};
+use coracle::{Change, ChangeError, NodeId, RoleName, Ticks, TransferError, Version};
 
 use crate::support::cluster::{Cluster, HEARTBEAT};
 
@@ -95,4 +95,21 @@ fn the_version_is_the_packages() {
     assert_eq!(format!("{major}.{minor}.{patch}"), env!("CARGO_PKG_VERSION"));
     assert_eq!(Version::CURRENT.to_string(), env!("CARGO_PKG_VERSION"));
     assert!(!Version::CURRENT.lacks_safety_fixes());
+}
+
+#[test]
+fn a_node_that_cannot_start_a_change_says_so_without_asking_for_a_confirmation() {
+    let (mut cluster, leader) = Cluster::formed(true);
+    cluster.pass(HEARTBEAT);
+    let follower = (leader + 1) % 3;
+    let change = Change::Demote(cluster.member(follower).id);
+    let mut padding = [0; 200];
+    padding[0] = 4;
+    let request = Request { want: Want::Admin(Admin::Change(change)), padding: &padding };
+    cluster.request(follower, 1, 1, request);
+    assert_eq!(cluster.replies(|it| matches!(it, Answer::NotLeader(_))), [(1, 1, true)]);
+    cluster.node(leader).change(change).unwrap();
+    cluster.request(leader, 1, 2, request);
+    let refused = Answer::Admin(AdminAnswer::NotChanged(ChangeError::InProgress));
+    assert_eq!(cluster.replies(|it| it == refused), [(1, 2, true)]);
 }

@@ -1,7 +1,7 @@
 //! A node that has paused applying still does everything else.
 
 use super::notes::{NOTE, Note};
-use super::setup::{Drive, HOST, Said, command, formed, ready};
+use super::setup::{Cluster, Drive, HOST, Said, command, formed, ready};
 use crate::support::cluster::HEARTBEAT;
 
 #[test]
@@ -17,8 +17,8 @@ fn a_paused_leader_commits_all_parts_and_answers_when_it_resumes() {
     assert_eq!(cluster.said(), [Said::Applied]);
 }
 
-#[test]
-fn a_paused_leader_sends_its_snapshot() {
+/// A cluster whose last member is cut off, and needs a snapshot.
+fn with_straggler() -> Cluster {
     let mut cluster = formed([HOST; 3]);
     cluster.is_cut[2] = true;
     let text = &"n".repeat(1000);
@@ -29,10 +29,31 @@ fn a_paused_leader_sends_its_snapshot() {
         let _full = cluster.node(0).propose(&Note { text, ..NOTE });
         cluster.pass(HEARTBEAT);
     }
+    cluster
+}
+
+#[test]
+fn a_paused_leader_sends_its_snapshot() {
+    let mut cluster = with_straggler();
     cluster.node(0).pause_applying(true);
     cluster.note(NOTE);
     cluster.is_cut[2] = false;
     cluster.pass(10 * HEARTBEAT);
     assert_eq!(cluster.node(2).raft().counters().snapshots_installed, 1);
     assert!(cluster.node(0).raft().applied() < cluster.node(2).raft().applied());
+}
+
+#[test]
+fn a_leader_replaces_an_unreadable_snapshot_whether_or_not_it_is_paused() {
+    for is_paused in [false, true] {
+        let mut cluster = with_straggler();
+        cluster.node(0).pause_applying(is_paused);
+        cluster.node(0).storage_mut().is_damaged = true;
+        cluster.note(NOTE);
+        cluster.is_cut[2] = false;
+        cluster.pass(20 * HEARTBEAT);
+        assert_eq!(cluster.node(0).raft().counters().snapshots_damaged, 1);
+        let counters = cluster.node(2).raft().counters();
+        assert_eq!((counters.snapshots_installed, counters.undecodable), (1, 0));
+    }
 }

@@ -1,7 +1,9 @@
 //! Followers that ask to hear of commits at once.
 
-use super::notes::NOTE;
-use super::setup::{Cluster, Drive, HOST, Member, TIMEOUT, formed};
+use coracle::message::Want;
+
+use super::notes::{NOTE, Note};
+use super::setup::{Cluster, Drive, HOST, Member, TIMEOUT, command, formed, ready};
 use crate::support::cluster::{HEARTBEAT, LATENCY};
 
 /// Commits a command between two heartbeats, while these followers wait for commits. Returns the
@@ -59,4 +61,19 @@ fn a_follower_of_an_idle_cluster_asks_for_nothing() {
     let mut cluster = formed([HOST; 3]);
     cluster.pass(10 * HEARTBEAT);
     assert_eq!(cluster.sends(1, Member::await_commits), 0);
+}
+
+#[test]
+fn an_announcement_and_a_trim_are_sent_by_the_poll_that_makes_them() {
+    let (mut cluster, session) = ready([HOST; 3]);
+    cluster.deliver(1, command(session, 1, &Note { letters: 3000, ..NOTE }.encode()));
+    // It replaces the request, whose reply would cause another poll.
+    cluster.deliver(1, Want::Status);
+    cluster.settle();
+    cluster.pass(LATENCY);
+    assert_eq!(cluster.sends(1, Member::await_commits), 1);
+    cluster.pass(LATENCY);
+    assert!(cluster.node(0).poll(&mut [0; 1200]).unwrap().is_none());
+    cluster.pass(LATENCY);
+    assert_eq!(cluster.node(1).machine().lengths, [0]);
 }

@@ -97,6 +97,14 @@ impl StateMachine for Notes {
         Some(note.level)
     }
 
+    fn admits(&mut self, note: &Note<'_>) -> bool {
+        note.text != "never"
+    }
+
+    fn is_ready_for(&mut self, note: &Note<'_>) -> bool {
+        note.text != "later"
+    }
+
     fn needs_copies(note: &Note<'_>) -> bool {
         note.needs_copies
     }

@@ -3,17 +3,18 @@
 use coracle::message::{Answer, Refusal, Request, Want};
 use coracle::wire::ClientRoute;
 use coracle::{
-    Array, Checksum, ClientId, ClientRequest, EntryId, LongLimits, LongReadiness, Node, NodeId,
-    Raft, SessionId, Ticks, VolatileSnapshots,
+    Array, Checksum, ClientId, ClientRequest, EntryId, Lease, LongLimits, LongReadiness, Node,
+    NodeId, Raft, SessionId, Ticks,
 };
 
+use super::fragile::Fragile;
 use super::notes::{Note, Notes};
 use crate::support::board::Board;
 use crate::support::client::decode_reply;
 use crate::support::cluster::{HEARTBEAT, LATENCY, Nodes, options};
 use crate::support::seeded::Random;
 
-type Host = Board<Notes, VolatileSnapshots<Vec<u8>>, 16_384, 128>;
+type Host = Board<Notes, Fragile, 16_384, 128>;
 pub type Member = Node<Host, 4, 4, 4>;
 pub type Cluster = Nodes<Host, 4>;
 
@@ -24,6 +25,7 @@ pub struct Program {
     pub limits: Option<LongLimits>,
     pub window_bytes: usize,
     pub election_min: u64,
+    pub lease: Option<Lease>,
     pub is_witness: bool,
 }
 
@@ -34,18 +36,16 @@ pub const HOST: Program = Program {
     limits: Some(LIMITS),
     window_bytes: 3000,
     election_min: TIMEOUT,
+    lease: None,
     is_witness: false,
 };
 /// It applies no long commands.
 pub const BOARD: Program = Program { limits: None, ..HOST };
 pub const WITNESS: Program = Program { is_witness: true, ..BOARD };
 
-fn storage() -> VolatileSnapshots<Vec<u8>> {
-    VolatileSnapshots::new(vec![0; 60_000], vec![0; 60_000])
-}
-
 pub fn member(place: usize, others: &[NodeId], program: Program) -> Member {
     let (mut options, _) = options(place);
+    options.lease = program.lease;
     options.window_bytes = program.window_bytes;
     options.timing.election_min = Ticks(program.election_min);
     options.timing.election_max = Ticks(2 * program.election_min);
@@ -54,7 +54,7 @@ pub fn member(place: usize, others: &[NodeId], program: Program) -> Member {
     if program.is_witness {
         raft.be_witness(EntryId::default());
     }
-    let mut node = Node::new(raft, storage(), Notes::new(program.known));
+    let mut node = Node::new(raft, Fragile::new(), Notes::new(program.known));
     if let Some(limits) = program.limits {
         node.allow_long_commands(limits);
     }
@@ -63,7 +63,7 @@ pub fn member(place: usize, others: &[NodeId], program: Program) -> Member {
 
 /// A node that continues with the same log and incarnation, and a new machine of this level.
 pub fn with_level(node: &Member, known: u8) -> Member {
-    Node::new(node.raft().clone(), storage(), Notes::new(Some(known)))
+    Node::new(node.raft().clone(), Fragile::new(), Notes::new(Some(known)))
 }
 
 pub fn formed(programs: [Program; 3]) -> Cluster {
