@@ -1,7 +1,7 @@
 //! When the next segment is allocated, how large it is, and how much room a node is promised.
 
 use coracle::Storage;
-use coracle_disk::{Medium, Options};
+use coracle_disk::{Files, Medium, Options, ReadOnly};
 
 use crate::rig::Rig;
 use crate::script::{IDENTITY, OPTIONS};
@@ -81,6 +81,19 @@ fn a_segment_that_the_disk_refuses_is_halved_until_it_fits() {
 }
 
 #[test]
+fn a_small_segment_grows_by_what_fits_and_keeps_nothing_of_a_refused_attempt() {
+    let (files, options) = (Watched::default(), Options { segment_bytes: 400_000, ..OPTIONS });
+    files.files.limit(Some(120_000));
+    let (mut medium, _) = Medium::open(files.clone(), IDENTITY, options).unwrap();
+    assert_eq!(files.length("spare"), Some(100_000));
+    for (limit, size) in [(Some(files.files.used() + 140_000), 175_000), (None, 400_000)] {
+        files.files.limit(limit);
+        medium.prepare().unwrap();
+        assert_eq!(files.length("spare"), Some(size));
+    }
+}
+
+#[test]
 fn a_disk_is_out_of_space_until_it_has_a_new_segment() {
     for is_installed in [false, true] {
         let (mut rig, stepper) = Rig::stepped(LARGE);
@@ -133,4 +146,13 @@ fn an_incoming_snapshot_reserves_exactly_its_file() {
     let (mut rig, _) = Rig::stepped(OPTIONS);
     rig.stage(200_000);
     assert_eq!(rig.files.length("staged"), Some(4096 + 200_000));
+}
+
+#[test]
+fn files_that_do_not_measure_their_free_space_report_it_as_unknown() {
+    let path = std::env::temp_dir().join(format!("coracle-disk-free-{}", std::process::id()));
+    std::fs::create_dir_all(&path).unwrap();
+    let free = ReadOnly::look(&path).unwrap().free();
+    std::fs::remove_dir(&path).unwrap();
+    assert_eq!(free, None);
 }
