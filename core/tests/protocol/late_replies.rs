@@ -1,7 +1,7 @@
 //! Replies to snapshot chunks that arrive late, twice or out of order.
 
 use crate::support::harness::behind::{answer, behind, chunks, newest, numbers};
-use crate::support::harness::{Bench, Large, THREE, matched};
+use crate::support::harness::{Bench, Large, THREE, at, matched, mismatch};
 
 /// A leader with chunks 1 to 11 in flight, and the number of the last one's datagram.
 fn sending() -> (Bench<Large>, u64) {
@@ -53,4 +53,6 @@ fn a_reply_that_arrives_after_the_install_starts_no_other_transfer() {
     bench.hears(THREE, matched(2, echo, base));
     answer(&mut bench, echo, 12, 0);
     assert!(!bench.raft.is_sending_snapshot());
+    bench.hears(THREE, mismatch(2, echo - 1, at(1, 1)));
+    assert!(!bench.raft.is_sending_snapshot(), "nor does a refusal");
 }

@@ -39,7 +39,8 @@ type Cluster = Nodes<Host, 4>;
 const LIMITS: LongLimits = LongLimits::new(500_000, 5000);
 
 fn blank(place: usize) -> Node<Host, 4, 4, 4> {
-    let (options, others) = options(place);
+    let (mut options, others) = options(place);
+    options.window_bytes = 4000;
     let random = Random::new(options.id.0.into());
     let raft = Raft::new(&options, &others, Array::zeroed(), random, Checksum).unwrap();
     Node::new(raft, Volatile, Stateless)
@@ -91,6 +92,26 @@ fn allowing_long_commands_changes_no_incarnation_that_may_be_known() {
     }
 }
 
+fn request_long_command(cluster: &mut Cluster, leader: usize) {
+    let command = &postcard::to_extend(&vec![0_u8; 60_000].as_slice(), Vec::new()).unwrap();
+    let epoch = cluster.node(leader).raft().hard_state().epoch;
+    let route = ClientRoute { cluster: cluster.id, epoch, client: ClientId(1) };
+    let want = Want::Command { session: SessionId(1), sequence: 1, command };
+    let request = Request { want, padding: &[] };
+    let request = ClientRequest { route, number: 1, request, length: 1200 };
+    cluster.node(leader).receive_request(9, &request).unwrap();
+}
+
+/// A part has about 1,100 bytes.
+#[test]
+fn two_windows_of_parts_may_be_uncommitted() {
+    let (mut cluster, leader) = with_one_down(true);
+    assert!(is_ready(&mut cluster, leader));
+    request_long_command(&mut cluster, leader);
+    cluster.settle();
+    assert_eq!(cluster.node(leader).parts_proposed(), 7);
+}
+
 /// Parts leave a thirty-second of the slots, or of the bytes and room for one or two more parts.
 #[test]
 fn the_parts_of_a_long_command_leave_room_for_short_ones() {
@@ -100,13 +121,7 @@ fn the_parts_of_a_long_command_leave_room_for_short_ones() {
         for _ in 0..earlier {
             cluster.node(leader).propose(&&[0][..]).unwrap();
         }
-        let command = &postcard::to_extend(&vec![0_u8; 60_000].as_slice(), Vec::new()).unwrap();
-        let epoch = cluster.node(leader).raft().hard_state().epoch;
-        let route = ClientRoute { cluster: cluster.id, epoch, client: ClientId(1) };
-        let want = Want::Command { session: SessionId(1), sequence: 1, command };
-        let request = Request { want, padding: &[] };
-        let request = ClientRequest { route, number: 1, request, length: 1200 };
-        cluster.node(leader).receive_request(9, &request).unwrap();
+        request_long_command(&mut cluster, leader);
         cluster.pass(5 * HEARTBEAT);
         let node = cluster.node(leader);
         assert!(node.parts_proposed() > 0);

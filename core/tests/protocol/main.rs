@@ -7,6 +7,7 @@ mod cut_short;
 #[cfg(feature = "envelope")]
 mod envelope;
 mod flow_rules;
+mod follower_waits;
 #[cfg(feature = "alloc")]
 mod hosts;
 mod heartbeats;
