@@ -1,0 +1,114 @@
+//! When a follower reports that it is catching up, and when its lag is the usual one under load.
+
+use coracle::message::{HELLO_PADDING, Hello, Message};
+use coracle::{Address, Condition, Index, Member, Nonce, Part};
+use coracle_rules::harness::{
+    Bench, DATAGRAM_BYTES, Forged, ONE, TWO, append, at, heartbeat, member, sizes, voters,
+};
+
+use crate::inquiries::{naming, volatile};
+
+/// One thing that a restarted follower with two entries of term 1 hears from its leader.
+#[derive(Clone, Copy, Debug)]
+enum Heard {
+    /// A heartbeat of this term, which commits both entries.
+    Beat(u64),
+    /// Nothing, because a datagram is lost.
+    Loss,
+    /// A request for a promise.
+    Promise,
+    /// A hello to this incarnation.
+    Challenge,
+    /// A third entry, uncommitted, which changes an address.
+    Move,
+    /// A third entry, committed, which adds a successor for this incarnation.
+    Successor,
+}
+
+fn hear(bench: &mut Bench, heard: Heard) {
+    let mut members = voters(3);
+    match heard {
+        Heard::Beat(term) => _ = bench.answers(ONE, heartbeat(term, at(1, 2), 2)),
+        Heard::Loss => _ = bench.next_number(ONE),
+        Heard::Promise => assert!(bench.hears_kind(ONE, 21, &[0, 1, 7, 0])),
+        Heard::Challenge => {
+            let (sizes, padding) = (sizes(DATAGRAM_BYTES), [0; HELLO_PADDING]);
+            let hello = Hello { nonce: Nonce(1), ids: Nonce(1), sizes, padding };
+            bench.answers_outside(member(ONE), Message::Hello(hello));
+        }
+        Heard::Move => {
+            members[0].address = Address::new(b"there").unwrap();
+            bench.answers(ONE, append(1, at(1, 2), 2, naming(&[&members]).bytes()));
+        }
+        Heard::Successor => {
+            let recruit = Member { member: volatile(TWO), part: Part::Recruit, ..members[1] };
+            members.insert(2, recruit).unwrap();
+            bench.answers(ONE, append(1, at(1, 2), 3, naming(&[&members]).bytes()));
+        }
+    }
+}
+
+#[test]
+fn a_follower_that_lags_is_catching_up_unless_it_was_current_since_its_start() {
+    use Heard::{Beat, Challenge, Loss, Move, Promise, Successor};
+    for (history, was_current) in [
+        (&[][..], false),
+        (&[Beat(1), Beat(1)], true),
+        // Delayed appends do not arrive with consecutive numbers.
+        (&[Beat(1)], false),
+        (&[Beat(1), Loss, Beat(1)], false),
+        (&[Beat(1), Promise, Beat(1)], true),
+        (&[Promise, Beat(1)], false),
+        (&[Beat(1), Loss, Promise, Beat(1)], false),
+        // A leader that has committed nothing in its term may not know the commit index.
+        (&[Beat(2), Beat(2)], false),
+        (&[Challenge, Beat(1), Beat(1)], false),
+        (&[Beat(1), Move], false),
+        (&[Beat(1), Successor], false),
+    ] {
+        let mut bench = Bench::follower(&[1, 1]);
+        for heard in history {
+            hear(&mut bench, *heard);
+        }
+        let (term, last) = (bench.raft.term().0, bench.raft.last());
+        bench.answers(ONE, heartbeat(term, last, 9));
+        let expected = if was_current { Condition::Ready } else { Condition::CatchingUp };
+        assert_eq!(bench.raft.condition(), expected, "{history:?}");
+    }
+}
+
+#[test]
+fn a_restarted_follower_is_ready_if_it_has_all_that_its_leader_reports_as_committed() {
+    for reported in [1, 2] {
+        let mut bench = Bench::follower(&[1, 1]);
+        bench.disk.hard.commit = Index(2);
+        bench.restart();
+        bench.answers(ONE, heartbeat(1, at(1, 2), reported));
+        assert_eq!(bench.raft.condition(), Condition::Ready, "{reported}");
+    }
+}
+
+#[test]
+fn a_follower_that_receives_a_snapshot_is_catching_up() {
+    let mut bench = Bench::follower(&[1, 1]);
+    (0..2).for_each(|_| hear(&mut bench, Heard::Beat(1)));
+    assert_eq!(bench.raft.condition(), Condition::Ready);
+    let snapshot = Forged::new(bench.epoch, at(1, 9), Index(1), &voters(3), [1, 2], 100);
+    bench.answers(ONE, snapshot.chunk(1, 128, 0));
+    assert_eq!(bench.raft.condition(), Condition::CatchingUp);
+}
+
+#[test]
+fn a_follower_that_grants_a_promise_also_sends_the_read_request_that_is_due() {
+    for is_reading in [false, true] {
+        let mut bench = Bench::follower(&[1, 1]);
+        hear(&mut bench, Heard::Beat(1));
+        if is_reading {
+            bench.raft.read().unwrap();
+        }
+        hear(&mut bench, Heard::Promise);
+        let sent = bench.drive();
+        assert_eq!(sent.promises_to(ONE).count(), 1);
+        assert_eq!(sent.read_request_to(ONE).is_some(), is_reading);
+    }
+}
