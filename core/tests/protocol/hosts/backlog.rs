@@ -48,8 +48,8 @@ fn a_leader_replaces_an_unreadable_snapshot_whether_or_not_it_is_paused() {
     for is_paused in [false, true] {
         let mut cluster = with_straggler();
         cluster.node(0).pause_applying(is_paused);
-        cluster.node(0).storage_mut().is_damaged = true;
         cluster.note(NOTE);
+        cluster.node(0).storage_mut().is_damaged = true;
         cluster.is_cut[2] = false;
         cluster.pass(20 * HEARTBEAT);
         assert_eq!(cluster.node(0).raft().counters().snapshots_damaged, 1);

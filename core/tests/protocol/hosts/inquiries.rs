@@ -1,7 +1,7 @@
 //! When a leader stops waiting for a member to confirm a level.
 
-use coracle::SessionId;
 use coracle::message::Refusal;
+use coracle::{NodeId, SessionId};
 
 use super::notes::{NOTE, Note};
 use super::setup::{Cluster, Drive, HOST, Program, Said, TIMEOUT, command, formed, with_level};
@@ -48,4 +48,13 @@ fn a_level_that_the_leader_lacks_is_refused_at_once() {
     let mut cluster = formed([Program { known: Some(1), ..HOST }, HOST, HOST]);
     let session = cluster.session(1);
     assert_eq!(retry(&mut cluster, session, 0).0, REFUSED);
+}
+
+#[test]
+fn the_status_names_a_member_that_keeps_the_machine_at_the_first_level() {
+    let wanting = Program { known: Some(4), ..HOST };
+    let mut cluster = formed([wanting, wanting, HOST]);
+    cluster.pass(2 * TIMEOUT);
+    let upgrade = cluster.node(0).status().upgrade.unwrap();
+    assert_eq!((upgrade.level, upgrade.waits_for), (1, Some(NodeId(3))));
 }

@@ -113,6 +113,11 @@ impl StateMachine for Notes {
         small.has_unknown
     }
 
+    /// A program that knows level 4 requires it.
+    fn wanted_level(&self) -> u8 {
+        if self.era.as_ref().is_some_and(|era| era.known() == 4) { 4 } else { 1 }
+    }
+
     fn advance(&mut self, moment: Moment) {
         self.moments.push(moment);
     }
