@@ -75,3 +75,15 @@ fn a_lost_last_mark_is_written_again() {
     drop(open(&files).unwrap());
     assert!(files.cut_off_at(0).bytes(LOG).unwrap() == whole);
 }
+
+/// A crash can keep the renamed snapshot, and lose the hard state that follows it.
+#[test]
+fn a_founding_snapshot_overrides_the_former_hard_state() {
+    let (mut rig, _) = Rig::stepped(OPTIONS);
+    let former = rig.files.files.bytes("state").unwrap();
+    rig.found(100).unwrap();
+    let files = rig.files.files.copy();
+    files.replace("state", former);
+    let hard = open(&files).unwrap().1.hard.unwrap();
+    assert_eq!((hard.incarnation.0, hard.term.0), (8, 2));
+}
