@@ -113,3 +113,19 @@ fn a_node_that_cannot_start_a_change_says_so_without_asking_for_a_confirmation()
     let refused = Answer::Admin(AdminAnswer::NotChanged(ChangeError::InProgress));
     assert_eq!(cluster.replies(|it| it == refused), [(1, 2, true)]);
 }
+
+#[test]
+fn an_operator_hears_that_a_change_is_done_or_that_its_leader_has_stepped_down() {
+    for is_cut in [false, true] {
+        let (mut cluster, leader) = Cluster::formed(true);
+        cluster.pass(HEARTBEAT);
+        cluster.is_cut[leader] = is_cut;
+        let change = Change::Demote(cluster.member((leader + 1) % 3).id);
+        cluster.want(leader, 1, 1, Want::Admin(Admin::Change(change)));
+        cluster.pass(20 * HEARTBEAT);
+        let said = cluster.replies(|it| {
+            (it == Answer::Unknown, matches!(it, Answer::Admin(AdminAnswer::Changed(_))))
+        });
+        assert_eq!(said, [(1, 1, (is_cut, !is_cut))]);
+    }
+}

@@ -9,6 +9,8 @@ pub struct Fragile {
     snapshots: VolatileSnapshots<Vec<u8>>,
     /// Whether the next read of a snapshot fails.
     pub is_damaged: bool,
+    /// Whether saving a snapshot never ends.
+    pub is_slow: bool,
     pub is_abandoned: bool,
 }
 
@@ -18,7 +20,7 @@ pub struct Damaged;
 impl Fragile {
     pub fn new() -> Self {
         let snapshots = VolatileSnapshots::new(vec![0; 60_000], vec![0; 60_000]);
-        Self { snapshots, is_damaged: false, is_abandoned: false }
+        Self { snapshots, is_damaged: false, is_slow: false, is_abandoned: false }
     }
 }
 
@@ -35,7 +37,7 @@ impl Storage for Fragile {
 
     fn save_snapshot(&mut self, of: &Snapshot<'_>, with: Contents<'_>) -> Result<Saving, Damaged> {
         let Ok(saving) = self.snapshots.save_snapshot(of, with);
-        Ok(saving)
+        Ok(if self.is_slow { Saving::Submitted } else { saving })
     }
 
     fn read_snapshot(&mut self, at: Place, from: u64, into: &mut [u8]) -> Result<(), Damaged> {

@@ -93,6 +93,7 @@ fn a_leader_that_steps_down_drops_its_long_command() {
     assert_eq!(cluster.node(0).raft().hard_state().term, term);
     assert_ne!(cluster.node(0).long_readiness(), LongReadiness::Busy);
     assert!(!repeats(&mut cluster, session, 1));
+    assert_eq!(cluster.said(), [Said::Unknown]);
 }
 
 #[test]
