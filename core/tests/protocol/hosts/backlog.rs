@@ -1,5 +1,7 @@
 //! A node that has paused applying still does everything else.
 
+use coracle::Ticks;
+
 use super::notes::{NOTE, Note};
 use super::setup::{Cluster, Drive, HOST, Said, command, formed, ready};
 use crate::support::cluster::HEARTBEAT;
@@ -55,5 +57,22 @@ fn a_leader_replaces_an_unreadable_snapshot_whether_or_not_it_is_paused() {
         assert_eq!(cluster.node(0).raft().counters().snapshots_damaged, 1);
         let counters = cluster.node(2).raft().counters();
         assert_eq!((counters.snapshots_installed, counters.undecodable), (1, 0));
+    }
+}
+
+#[test]
+fn a_host_can_shorten_the_wait_for_the_next_snapshot() {
+    for is_shortened in [false, true] {
+        let mut cluster = with_straggler();
+        cluster.node(0).storage_mut().is_damaged = true;
+        cluster.is_cut[2] = false;
+        cluster.until("it is read", |it| it.running().all(|node| !node.storage().is_damaged));
+        let saved = cluster.node(0).raft().counters().snapshots_saved;
+        if is_shortened {
+            cluster.node(0).limit_snapshot_delay(Ticks(0));
+        }
+        cluster.settle();
+        cluster.pass(HEARTBEAT / 2);
+        assert_eq!(cluster.node(0).raft().counters().snapshots_saved > saved, is_shortened);
     }
 }

@@ -223,3 +223,17 @@ fn nothing_is_left_to_send_after_a_poll_that_has_parts_and_a_trim_or_an_announce
         assert_eq!(cluster.node(0).machine().lengths.last(), Some(&20_000));
     }
 }
+
+#[test]
+fn a_retry_from_another_epoch_is_not_refused_on_the_strength_of_an_earlier_read() {
+    let (mut cluster, session) = ready([HOST; 3]);
+    let mut request = cluster.request_of(1, command(session, 1, &[]));
+    request.route.epoch = Epoch(request.route.epoch.0 ^ 1);
+    cluster.node(0).read().unwrap();
+    cluster.settle();
+    cluster.pass(LATENCY);
+    assert!(cluster.node(0).repeat_command(9, &request));
+    cluster.pass(LATENCY);
+    assert!(cluster.answers.is_empty());
+    assert_eq!(cluster.said(), [Said::Expired]);
+}

@@ -1,6 +1,6 @@
 //! The entries with which a leader logs the time on the way to a deadline.
 
-use coracle::Ticks;
+use coracle::{Era, Index, Moment, Ticks, Time};
 
 use super::notes::{NOTE, Note};
 use super::setup::{Drive, HOST, Member, formed, member};
@@ -42,4 +42,12 @@ fn a_follower_that_restores_a_snapshot_has_the_time_logged_once_if_something_exp
         cluster.pass(4 * HEARTBEAT);
         assert_eq!(cluster.node(0).raft().last().index.0, last.0 + entries);
     }
+}
+
+#[test]
+fn an_era_continues_from_the_moment_of_a_backup() {
+    let mut era = Era::new(2, Ticks(1000));
+    let moment = Moment { index: Index(9), time: Time(5000), level: 2 };
+    era.resume(moment);
+    assert_eq!((era.moment(), era.time()), (moment, Time(5000)));
 }
