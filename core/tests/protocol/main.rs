@@ -14,6 +14,7 @@ mod heartbeats;
 #[cfg(target_pointer_width = "64")]
 mod large_log;
 mod late_replies;
+mod leaps;
 mod levels;
 #[cfg(feature = "alloc")]
 mod long;
