@@ -150,3 +150,25 @@ fn a_record_of_the_end_that_cannot_be_opened_is_not_replaced() {
     files.refuse(Action::Open, "end", ErrorKind::PermissionDenied);
     assert!(matches!(medium.settle(), Err(DiskError::Io { file, .. }) if file == "end"));
 }
+
+/// After a kill, the rename that made them obsolete may not be durable.
+#[test]
+fn a_start_syncs_the_directory_before_it_deletes_covered_segments() {
+    let (mut rig, stepper) = Rig::stepped(OPTIONS);
+    rig.append(400, 100);
+    rig.submit_save(100);
+    while rig.files.length("snapshot").is_none() {
+        assert!(stepper.begin());
+        stepper.write();
+        stepper.complete();
+        stepper.write_snapshot();
+    }
+    let killed = &rig.files.files;
+    let deleted = (0..10).find_map(|step| {
+        let files = killed.copy();
+        files.die_at(killed.steps() + step);
+        assert!(Medium::open(files.clone(), IDENTITY, OPTIONS).is_err());
+        files.bytes("log-00000005").is_none().then_some(files)
+    });
+    assert!(deleted.unwrap().syncs() > killed.syncs());
+}
