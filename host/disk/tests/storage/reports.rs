@@ -1,6 +1,6 @@
 //! What a start reports about a file that lacks its end, and what it repairs.
 
-use coracle_disk::DiskError;
+use coracle_disk::{DiskError, Options};
 
 use crate::fake::Fake;
 use crate::rig::Rig;
@@ -86,4 +86,14 @@ fn a_founding_snapshot_overrides_the_former_hard_state() {
     files.replace("state", former);
     let hard = open(&files).unwrap().1.hard.unwrap();
     assert_eq!((hard.incarnation.0, hard.term.0), (8, 2));
+}
+
+#[test]
+fn a_torn_record_may_reach_the_end_of_its_segment() {
+    let (rig, _) = Rig::stepped(Options { segment_bytes: 8192, ..OPTIONS });
+    let files = rig.files.files.copy();
+    let mut bytes = files.bytes(LOG).unwrap();
+    bytes[144..].fill(1);
+    files.replace(LOG, bytes);
+    assert_eq!(open(&files).unwrap().1.summary.torn, 8192 - 144);
 }
