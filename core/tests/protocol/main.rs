@@ -8,9 +8,9 @@ mod cut_short;
 mod envelope;
 mod flow_rules;
 mod follower_waits;
+mod heartbeats;
 #[cfg(feature = "alloc")]
 mod hosts;
-mod heartbeats;
 #[cfg(target_pointer_width = "64")]
 mod large_log;
 mod late_replies;
