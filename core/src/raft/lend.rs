@@ -139,7 +139,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if self.log.last() == before {
             // They do not fit. A new term soon would only disturb the lender's own campaign.
             if let Role::Candidate(campaign) = &mut self.role {
-                campaign.patience = self.options.timing.longest_broadcast();
+                campaign.patience = campaign.patience.max(self.options.timing.longest_broadcast());
             }
             return;
         }
