@@ -252,7 +252,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 // A follower with full storage replies, but accepts nothing. One that has missed
                 // entries gets them only after a timeout.
                 CatchUp::Log => {
-                    let resend = progress.timer.timeout(self.retransmission());
+                    let limits = progress.patience(self.now, self.retransmission());
+                    let resend = progress.timer.timeout(limits);
                     self.is_recent(progress.taken_at.plus(self.write_time()).plus(resend))
                         && progress.matched < self.base_behind_snapshot()
                 }

@@ -90,7 +90,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             if hint < acknowledged {
                 progress.suspicion = Suspicion { index: acknowledged, number: link.number };
             }
-        } else if echo > progress.suspicion.number && hint < acknowledged {
+        } else if echo > progress.suspicion.number {
             // Only this raises the alarm: a pre-vote has no echo, and may be of any age.
             self.rolled_back.note(self.id_of(peer), self.now, &self.options.timing);
             self.owe(peer, Owed::Reminder);

@@ -83,8 +83,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                     self.restart_transfer(peer, chunks.has_begun());
                 }
                 // Its heartbeats must name an entry that the log still has.
-                CatchUp::Wanting if progress.next <= base => self.restart_transfer(peer, false),
-                CatchUp::Log | CatchUp::Wanting | CatchUp::Sending(_) => {}
+                CatchUp::Wanting => self.begin_sending(peer),
+                CatchUp::Log | CatchUp::Sending(_) => {}
             }
         }
     }

@@ -80,11 +80,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return Err(FoundAloneError::OtherEpoch(self.hard.epoch));
         }
         if self.hears_leader() {
-            // A node that has just restarted only assumes that there is a leader.
-            let is_assumed = self.leader().is_none() && self.now < self.options.timing.loyalty();
-            return Err(match is_assumed {
-                true => FoundAloneError::TooEarly,
-                false => FoundAloneError::HasLeader(self.leader()),
+            return Err(match self.leader() {
+                Some(leader) => FoundAloneError::HasLeader(Some(leader)),
+                // It only keeps a promise, as after a restart.
+                None => FoundAloneError::TooEarly,
             });
         }
         let heartbeat = self.options.timing.heartbeat;

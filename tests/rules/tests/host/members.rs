@@ -269,6 +269,8 @@ fn a_recruit_beside_a_learner_of_its_id_gets_its_vote_and_replaces_it() {
         for (from, echo) in appends {
             let held = bench.raft.last().index.0;
             bench.hears(from, matched(2, echo, held));
+            let part = bench.raft.configuration().find(gone).map(|it| it.part);
+            assert_ne!(part, Some(Part::Recruit), "the learner was promoted");
         }
     }
     let part = |member| bench.raft.configuration().find(member).map(|it| it.part);

@@ -1,7 +1,7 @@
 //! What a restarted node still owes to others, and what it may conclude from its own log.
 
 use coracle::message::{Append, Message};
-use coracle::{Index, LogSize, RoleName, Sizes, Term, Ticks};
+use coracle::{FoundAloneError, Index, LogSize, RoleName, Sizes, Term, Ticks};
 use coracle_rules::harness::{
     Bench, DATAGRAM, DATAGRAM_BYTES, ELECTION_MAX, ONE, Persisting, Small, THREE, TWO, at,
     heartbeat, options, pre_vote, vote, voters,
@@ -19,6 +19,7 @@ fn a_restarted_voter_keeps_a_longer_promise_for_what_its_downtime_has_left_of_it
     bench.pass_unseen(Ticks(79));
     bench.raft.was_down_for(Ticks::NEVER);
     assert!(!grants_vote(&bench), "a downtime counts only before the first tick");
+    assert_eq!(bench.raft.may_found_alone(bench.epoch), Err(FoundAloneError::TooEarly));
     bench.pass_unseen(Ticks(1));
     assert!(grants_vote(&bench));
 }

@@ -1,8 +1,9 @@
 //! Members whose state was rolled back.
 
-use coracle::{Index, Output, Violation};
+use coracle::{Index, Output, Sizes, Violation};
 use coracle_rules::harness::{
-    Bench, DATAGRAM, ELECTION_MAX, HEARTBEAT, ONE, THREE, append, at, mismatch, pre_vote,
+    Bench, DATAGRAM, DATAGRAM_BYTES, ELECTION_MAX, HEARTBEAT, ONE, Small, THREE, TWO, append, at,
+    mismatch, options, pre_vote, voters,
 };
 
 use crate::lending::sent;
@@ -97,5 +98,17 @@ fn a_follower_challenges_its_leader_only_with_what_is_stored_everywhere() {
         bench.hears(ONE, coracle::message::Message::Append(beat));
         assert_eq!(challenge(&mut bench, ONE), expected, "{everywhere}");
         assert_eq!(challenge(&mut bench, THREE), None);
+        assert_eq!(bench.raft.last(), at(2, 3), "only a leader appends an entry");
     }
+}
+
+/// A witness keeps no log, and may forget what it has seen.
+#[test]
+fn a_witness_is_never_reminded() {
+    let mut members = voters(3);
+    members[2].sizes = Sizes::witness(DATAGRAM_BYTES);
+    let mut leader = Bench::exact(&options(TWO), Small::fresh(), members, (1, None), &[1]);
+    leader.lead();
+    leader.hears(THREE, pre_vote(3, at(1, 1)));
+    assert!(sent(&mut leader, THREE, REMINDER).is_empty());
 }

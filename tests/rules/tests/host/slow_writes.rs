@@ -2,8 +2,8 @@
 
 use coracle::{Index, NodeId, RoleName, Sizes, Ticks};
 use coracle_rules::harness::{
-    Bench, DATAGRAM_BYTES, ONE, Persisting, Sent, Small, THREE, TWO, granted, matched, options,
-    voters,
+    Bench, DATAGRAM_BYTES, ELECTION_MIN, ONE, Persisting, Sent, Small, THREE, TWO, at, granted,
+    matched, options, vote, voters,
 };
 
 /// Elects the node, whose vote takes this many ticks to store. Returns its first appends.
@@ -179,4 +179,25 @@ fn retransmissions_wait_longer_after_slow_writes_and_less_after_losses() {
     let mut bench = Bench::leader(&[1]);
     assert_eq!([false; 4].map(|is_lost| retransmission_delay(&mut bench, is_lost)), [3, 3, 3, 4]);
     assert_eq!([true; 3].map(|is_lost| retransmission_delay(&mut bench, is_lost)), [8, 4, 3]);
+}
+
+#[test]
+fn only_the_receipt_that_makes_a_vote_durable_extends_the_election_timer() {
+    let mut bench = Bench::follower(&[1]);
+    bench.pass_unseen(ELECTION_MIN);
+    bench.persisting = Persisting::Submitted;
+    bench.answers(THREE, vote(2, at(1, 1)));
+    let receipt = bench.writing[0].receipt;
+    bench.finish(0);
+    assert_eq!(bench.drive().verdict_to(THREE), Some(true));
+    bench.pass_unseen(Ticks(ELECTION_MIN.0 - 1));
+    let campaigns_after = |mut bench: Bench| {
+        (1..100).find(|_| {
+            bench.pass_unseen(Ticks(1));
+            bench.raft.role() == RoleName::PreCandidate
+        })
+    };
+    let expected = campaigns_after(bench.clone()).unwrap();
+    bench.raft.durable(receipt);
+    assert_eq!(campaigns_after(bench), Some(expected));
 }
