@@ -22,6 +22,7 @@ pub mod client;
 mod defines;
 mod errors;
 mod event;
+mod field;
 mod flash;
 mod guarded;
 pub mod keys;

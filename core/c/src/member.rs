@@ -6,6 +6,7 @@ use crate::capacities::{
     ADDRESS_BYTES, LOG_BYTES, LOG_SLOTS, MEMBERS, PENDING, RESPONSE_BYTES, SESSIONS,
 };
 use crate::errors::Error;
+use crate::field::Field;
 use crate::machine::Machine;
 use crate::options::Random;
 use crate::sealing::Sealing;
@@ -19,7 +20,7 @@ pub(crate) type Log = Array<LOG_BYTES, LOG_SLOTS>;
 
 impl Platform for Parts {
     /// The log lives next to the node, and never passes through the stack.
-    type Memory = &'static mut Log;
+    type Memory = Field<Log>;
     type Random = Random;
     type Seal = Checksum;
     type Storage = Store;

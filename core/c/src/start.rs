@@ -7,7 +7,8 @@ use coracle_flash::{Flash, Ring};
 
 use crate::capacities::{DATAGRAM_BYTES, MEMBERS};
 use crate::errors::Error;
-use crate::flash::{FlashOptions, identity};
+use crate::field::Field;
+use crate::flash::{Driver, FlashOptions, identity};
 use crate::machine::Machine;
 use crate::member::{Auxiliary, Log, Member, Parts};
 use crate::memory::{EventData, NodeMemory};
@@ -92,7 +93,11 @@ unsafe fn resume(
     }
     let opened = Flash::open_ring(flash.driver(&ring)?, ring, identity(&core))?;
     // SAFETY: the memory is ours, and nobody refers to it yet.
-    let (log, flash) = unsafe { (clean_log(node), (*node).flash.write(opened)) };
+    let (log, mut flash) = unsafe {
+        let flash = (&raw mut (*node).flash).cast::<Flash<Driver>>();
+        flash.write(opened);
+        (clean_log(node), Field::new(flash))
+    };
     // SAFETY: as above.
     let place = unsafe { place(node, &core, random) };
     let started = flash.start(&core, others, (log, random, Checksum), buffer);
@@ -108,14 +113,14 @@ unsafe fn resume(
 ///
 /// # Safety
 /// `node` must be a node's memory, with no live references into it.
-unsafe fn clean_log(node: *mut NodeMemory) -> &'static mut Log {
+unsafe fn clean_log(node: *mut NodeMemory) -> Field<Log> {
     // SAFETY: the field is within the memory.
     let log = unsafe { &raw mut (*node).log };
     // SAFETY: it consists of integers, and nothing else refers to it. The header requires the
     // memory to outlive the node.
     unsafe {
         log.write_bytes(0, 1);
-        &mut *log
+        Field::new(log)
     }
 }
 

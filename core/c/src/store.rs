@@ -7,6 +7,7 @@ use coracle::{
 use coracle_flash::{Flash, FlashError, Wear};
 
 use crate::errors::DriverFailed;
+use crate::field::Field;
 use crate::flash::Driver;
 
 /// A node's storage.
@@ -21,7 +22,7 @@ enum Medium {
     /// Two snapshot areas, possibly empty. Nothing survives a restart.
     Memory(VolatileSnapshots<&'static mut [u8]>),
     /// A trait object, so that programs without flash do not link its code.
-    Flash(&'static mut dyn Durable),
+    Flash(Field<dyn Durable>),
 }
 
 /// Whether the last snapshot, this node's or the leader's, fitted.
@@ -51,7 +52,9 @@ impl Store {
         Self { medium, fit: Fit::Fits, has_areas: half > 0 }
     }
 
-    pub(crate) fn in_flash(flash: &'static mut Flash<Driver>) -> Self {
+    pub(crate) fn in_flash(flash: Field<Flash<Driver>>) -> Self {
+        // SAFETY: it is the same field.
+        let flash = unsafe { Field::<dyn Durable>::new(flash.into_raw()) };
         Self { medium: Medium::Flash(flash), fit: Fit::Fits, has_areas: true }
     }
 

@@ -147,8 +147,8 @@ fn a_callback_cannot_start_its_own_node() {
 
 #[test]
 fn a_copy_of_a_node_counts_as_not_started() {
-    let (program, copy) = (Program::new(), Program::new());
-    program.start(&program.options()).unwrap();
+    let (program, copy, mut flash) = (Program::new(), Program::new(), Flash::new());
+    program.start_with_flash(&program.options(), &mut flash).unwrap();
     unsafe { ptr::copy_nonoverlapping(program.node(), copy.node(), 1) };
     assert_eq!(unsafe { coracle_tell_time(copy.node(), 1) }, Error::NotStarted.code());
     program.commit(1);
