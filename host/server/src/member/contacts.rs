@@ -252,6 +252,8 @@ impl Contacts {
         if is_foreign(epoch, sender_epoch(&header.route, &message)) {
             // Without keys, `source` may stem from a replay, so no other address is given up.
             let known = self.all.iter_mut().filter(|known| known.id == id && self.has_keys);
+            // The likeliest address is always tried, so it must not displace a stale one.
+            let known = known.filter(|it| it.source.or(it.stated) != Some(from.remote));
             known.for_each(|known| known.foreign = Some(from.remote));
             return false;
         }
