@@ -99,9 +99,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         // Whether the session is still open is decided when the command is applied.
         if let Some(Some((entry, response))) = self.sessions.peek(session, sequence) {
             count(&mut self.raft.counters_mut().duplicates);
-            let may_answer =
-                self.raft.role() == RoleName::Leader || self.raft.has_copies(entry.index);
-            return match may_answer {
+            return match self.raft.may_repeat_result() {
                 true => Work::Applied(entry, response),
                 false => Work::NotLeader(self.raft.leader()),
             };

@@ -211,6 +211,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             || self.copies_of(index) >= usize::from(self.least_copies)
     }
 
+    /// Whether this node may answer a retry from its sessions. Beside witnesses only a leader can count
+    /// copies, and a learner does not even know whether the voters require any.
+    pub(crate) fn may_repeat_result(&self) -> bool {
+        matches!(self.role, Role::Leader(_))
+            || self.witnesses == PeerSet::EMPTY
+            || self.least_copies <= 1 && self.quorums.new.has_us
+    }
+
     #[cold]
     fn copies_of(&self, index: Index) -> usize {
         let Role::Leader(leader) = &self.role else { return 0 };

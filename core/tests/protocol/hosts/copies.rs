@@ -1,7 +1,7 @@
 //! What a leader still proposes while too few servers hold copies.
 
 use coracle::message::Want;
-use coracle::{ProposeError, SessionId};
+use coracle::{Change, NodeId, ProposeError, SessionId};
 
 use super::notes::{NOTE, Note};
 use super::setup::{Cluster, Drive, HOST, Program, Said, WITNESS, command, ready};
@@ -47,6 +47,27 @@ fn a_command_in_flight_is_acknowledged_only_if_it_needs_no_copies() {
         lose_server(&mut cluster);
         assert_eq!(cluster.said(), [verdict]);
     }
+}
+
+/// A learner need not be started with the voters' requirement, but has applied the command.
+#[test]
+fn a_retry_is_answered_only_by_a_node_that_knows_how_many_copies_are_needed() {
+    let (mut cluster, session) = ready([HOST, HOST, WITNESS]);
+    let note = NOTE.encode();
+    assert_eq!(cluster.ask(1, command(session, 1, &note)), Said::Applied);
+    let retry = |cluster: &mut Cluster| {
+        cluster.pass(2 * HEARTBEAT);
+        let request = cluster.request_of(1, command(session, 1, &note));
+        cluster.node(1).receive_request(9, &request).unwrap();
+        cluster.said()
+    };
+    assert_eq!(retry(&mut cluster), [Said::Applied]);
+    cluster.node(1).need_copies(2);
+    assert_eq!(retry(&mut cluster), [Said::NotLeader]);
+    cluster.node(1).need_copies(1);
+    cluster.node(0).storage_mut().is_durable = true;
+    cluster.node(0).change(Change::Demote(NodeId(2))).unwrap();
+    assert_eq!(retry(&mut cluster), [Said::NotLeader]);
 }
 
 #[test]

@@ -12,6 +12,8 @@ pub struct Fragile {
     /// Whether saving a snapshot never ends.
     pub is_slow: bool,
     pub is_abandoned: bool,
+    /// Whether it claims to be durable, which changes of the voters require.
+    pub is_durable: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -20,7 +22,13 @@ pub struct Damaged;
 impl Fragile {
     pub fn new() -> Self {
         let snapshots = VolatileSnapshots::new(vec![0; 60_000], vec![0; 60_000]);
-        Self { snapshots, is_damaged: false, is_slow: false, is_abandoned: false }
+        Self {
+            snapshots,
+            is_damaged: false,
+            is_slow: false,
+            is_abandoned: false,
+            is_durable: false,
+        }
     }
 }
 
@@ -28,7 +36,7 @@ impl Storage for Fragile {
     type Error = Damaged;
 
     fn is_durable(&self) -> bool {
-        false
+        self.is_durable
     }
 
     fn persist(&mut self, _: &Write<'_>, _: Receipt) -> Result<Persisted, Damaged> {
