@@ -52,6 +52,20 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.options.is_first_start && (formation.answered != formation.blank || can_start)
     }
 
+    /// Sends a hello to a peer that answered as blank, but now leads. It has formed the cluster without
+    /// us, and adds us only when it hears from us.
+    pub(super) fn ask_founder_again(&mut self, id: NodeId) {
+        if let Role::Blank(formation) = &mut self.role
+            && let Some(peer) = self.links.iter().position(|link| link.id == id)
+            && self.options.is_first_start
+            && formation.booting.is_none()
+            && formation.blank.contains(peer)
+        {
+            formation.forget_answer(peer);
+            self.sends.insert(peer);
+        }
+    }
+
     /// Sends the next hello sooner if a cluster already runs without us. Only shortly after our start,
     /// since a cluster may be unable to add us for a long time.
     pub(super) fn hurry_if_left_out(&mut self) {

@@ -76,6 +76,12 @@ impl Formation {
         ids.into_iter().chain(peers.map(|peers| peers.bits().into()))
     }
 
+    pub(super) fn forget_answer(&mut self, peer: usize) {
+        self.answered.remove(peer);
+        self.blank.remove(peer);
+        self.starting.remove(peer);
+    }
+
     /// Records a peer's answer, and returns whether it has come back without its storage.
     fn has_forgotten(&mut self, peer: usize, from: Incarnation, standing: Standing) -> bool {
         match standing {
@@ -265,9 +271,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if formation.blank.contains(peer) && is_known {
             return;
         }
-        formation.answered.remove(peer);
-        formation.blank.remove(peer);
-        formation.starting.remove(peer);
+        formation.forget_answer(peer);
         if formation.booting.is_some() {
             if formation.named.contains(peer) {
                 self.start_hello_round();

@@ -77,6 +77,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 if it.cluster == self.options.cluster && it.to.id == self.options.id =>
             {
                 self.note_epoch(it.from.id, it.epoch);
+                self.ask_founder_again(it.from.id);
             }
             // A leader sends a full header only once the receiver has been silent for a while.
             Route::Tagged(_) if is_blank => {

@@ -1,6 +1,7 @@
 //! Formation by a majority, when the operators declare a first start.
 
 use coracle::message::{BootReply, HelloReply, Message, Standing};
+use coracle::wire::{Header, Introduction, Route};
 use coracle::{
     Address, Epoch, Incarnation, Index, Member, MemberId, Members, NodeId, Nonce, Options, Part,
     RoleName, SetupError, Term, Ticks,
@@ -443,6 +444,20 @@ pub fn a_node_that_was_left_out_asks_again_within_a_fraction_of_a_heartbeat() {
     let formed = Standing::In { epoch: Epoch(9), hopeless: false, leader: Some(ONE) };
     bench.answers_outside(member(ONE), stands(nonce, formed));
     assert!(bench.pass(Ticks(HEARTBEAT.0 / 4)).hello_to(ONE).is_some());
+}
+
+/// First start: the lowest id waits for the absent, while the others may already have formed the cluster.
+pub fn a_node_that_a_founder_addresses_as_absent_asks_it_again_at_once() {
+    let mut bench = Bench::first_start(5, ONE);
+    let nonce = bench.drive().hello_to(TWO).expect("a hello").nonce;
+    bench.answers_outside(member(TWO), starting(nonce));
+    for is_asked in [true, false] {
+        let to = absent(ONE);
+        let route = Route::Full(Introduction { to, epoch: Epoch(9), ..bench.introduction(TWO) });
+        let header = Header { route, number: bench.next_number(TWO) };
+        assert!(!bench.hears_route(header, crate::harness::heartbeat(1, at(1, 1), 0)));
+        assert_eq!(bench.drive().hello_to(TWO).is_some(), is_asked);
+    }
 }
 
 /// How long the absent have to answer.
