@@ -24,7 +24,7 @@ pub(super) struct Calm {
     looks: u32,
     /// How often clients were given more time, and how far transfers had advanced by then.
     tours: u32,
-    transferred: u64,
+    pub(super) transferred: u64,
     /// The chunks that links had dropped when the faults stopped.
     pub(super) chunks_squeezed: u64,
     /// When a node last knew of a leader, and how often the wait for a new one was extended.
@@ -232,10 +232,14 @@ impl Run {
     /// Whether any node has accepted a snapshot chunk, or committed entries beside long commands,
     /// since the last call.
     fn has_transfer_advanced(&mut self) -> bool {
+        let total = self.transferred();
+        self.calm.as_mut().is_some_and(|calm| mem::replace(&mut calm.transferred, total) < total)
+    }
+
+    pub(super) fn transferred(&self) -> u64 {
         let peers = self.hosts.iter().filter_map(|host| host.peer.as_ref());
         let chunks: u64 = peers.map(|peer| u64::from(peer.raft().counters().chunks_taken)).sum();
-        let total = chunks + if self.plan.long_bytes > 0 { self.committed().0 } else { 0 };
-        self.calm.as_mut().is_some_and(|calm| mem::replace(&mut calm.transferred, total) < total)
+        chunks + if self.plan.long_bytes > 0 { self.committed().0 } else { 0 }
     }
 
     pub(super) fn on_leader_due(&mut self) -> Verdict {

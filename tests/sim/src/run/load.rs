@@ -106,9 +106,16 @@ impl Run {
     pub(super) fn load_is_borne(&mut self) -> Verdict {
         self.note_states();
         let committed = self.committed();
-        ensure(12, self.hung.is_none() || committed > self.committed_before, || {
-            format!("nothing was committed behind {committed}, though most disks are well")
-        })?;
+        // The majority may need a member that is still receiving a snapshot. The final check then
+        // requires the commit.
+        let mut peers = self.hosts.iter().filter_map(|host| host.peer.as_ref());
+        let is_transferring = peers.any(|peer| peer.raft().is_receiving_snapshot())
+            && self.calm.is_some_and(|calm| calm.transferred < self.transferred());
+        ensure(
+            12,
+            self.hung.is_none() || committed > self.committed_before || is_transferring,
+            || format!("nothing was committed behind {committed}, though most disks are well"),
+        )?;
         // If the pace is a round trip, joining and a snapshot each take several.
         let patience =
             self.plan.pace().times(if self.plan.slowness.longest > Micros(0) { 15 } else { 5 });

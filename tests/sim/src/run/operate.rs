@@ -180,6 +180,13 @@ impl Run {
         if is_founder && !(0..self.plan.founders).any(holds) {
             return false;
         }
+        // The only copy of the first configuration may still be in flight.
+        let mut peers = self.hosts.iter().filter_map(|host| host.peer.as_ref());
+        let is_unknown = peers.all(|peer| peer.raft().configuration().members.is_empty());
+        let holders = (0..self.plan.founders).filter(|place| holds(*place)).count();
+        if is_founder && is_unknown && 2 * holders <= self.plan.founders {
+            return false;
+        }
         self.hosts.iter().all(|host| {
             let Some(peer) = &host.peer else { return false };
             let epoch = peer.raft().hard_state().epoch;
