@@ -186,8 +186,7 @@ impl Observed {
                 };
                 warn("member_lost_data", " has restarted without its data", remedy)
             } else {
-                let remedy =
-                    "start it with the cluster's key, or replace it: see `coracle join --help`";
+                let remedy = "start it, with the cluster's key if there is one, or replace it: see `coracle join --help`";
                 warn("member_down", " does not answer", remedy)
             };
             return vec![problem.at(member.id)];
