@@ -203,7 +203,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     pub(super) fn keep_to_sizes(&mut self) {
         let log = smallest_log(&self.configuration.members);
         self.log.limit(log.unwrap_or_else(|| self.log.memory_capacity()));
-        let smallest = self.configuration.smallest_datagram().unwrap_or(self.options.datagram);
+        // A leader that is removing itself is no longer listed, but must still send its entries.
+        let smallest =
+            self.configuration.smallest_datagram().unwrap_or(u16::MAX).min(self.options.datagram);
         let room = usize::from(smallest).saturating_sub(super::transmit::append_overhead::<S>());
         self.entry_limit = room.min(self.log.largest_entry());
     }

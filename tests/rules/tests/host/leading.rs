@@ -342,3 +342,20 @@ fn a_member_that_another_incarnation_has_replaced_knows_it_if_it_has_taken_part(
         assert_eq!(bench.raft.is_removed(), is_removed, "{heartbeats} heartbeats with {commit}");
     }
 }
+
+#[test]
+fn a_leader_that_is_removing_itself_takes_only_commands_that_it_can_send() {
+    let mut members = voters(3);
+    for other in members.iter_mut().filter(|it| it.member.id != TWO) {
+        other.sizes.datagram = 2 * DATAGRAM_BYTES;
+    }
+    let mut bench = Bench::exact(&options(TWO), Small::fresh(), members, (1, None), &[1]);
+    bench.lead();
+    let before = bench.raft.command_limit();
+    bench.raft.change(&[Change::Remove(TWO)]).unwrap();
+    let joint = bench.drive();
+    [ONE, THREE].into_iter().for_each(|peer| bench.accepts(&joint, peer));
+    bench.drive();
+    assert_eq!(bench.raft.configuration().members.len(), 2);
+    assert_eq!(bench.raft.command_limit(), before);
+}
