@@ -30,6 +30,8 @@ pub(super) struct Calm {
     /// When a node last knew of a leader, and how often the wait for a new one was extended.
     followed_at: Micros,
     waits: u32,
+    /// When a node last heard a member at an address that it has left.
+    misled_at: Micros,
     /// Whether the election has had more time after a split vote.
     has_retried: bool,
     /// Whether two nodes have been candidates in one term, while their timers allowed for slow links.
@@ -140,6 +142,13 @@ impl Run {
         self.plan.pace().times(if must_meet { 2 * LEADER_WITHIN } else { LEADER_WITHIN })
     }
 
+    /// Notes a datagram of the fault phases that keeps a moved member's old address in use.
+    pub(super) fn note_old_address(&mut self) {
+        if let Some(calm) = &mut self.calm {
+            calm.misled_at = self.queue.now();
+        }
+    }
+
     /// Notes whether this node knows of a leader, or competes with another candidate.
     pub(super) fn note_following(&mut self, node: usize) {
         let (Some(calm), Some(peer)) = (&mut self.calm, &self.hosts[node].peer) else { return };
@@ -159,7 +168,21 @@ impl Run {
 
     /// Schedules a check for a leader again if the election is due more time, and returns whether it is.
     fn extends_election(&mut self, check: fn() -> Event) -> bool {
-        self.waits_for_next_leader(check()) || self.retries_split_vote(check())
+        self.waits_for_next_leader(check())
+            || self.retries_split_vote(check())
+            || self.waits_for_new_address(check())
+    }
+
+    /// Whether the election gets its full time again, counted from the last datagram that came from a
+    /// member's old address. Only those sent before the faults stopped can, so this ends.
+    fn waits_for_new_address(&mut self, then: Event) -> bool {
+        let Some(calm) = self.calm.filter(|it| it.misled_at > it.began) else { return false };
+        let due = calm.misled_at.plus(self.election_time());
+        let waits = self.leader().is_none() && self.queue.now() < due;
+        if waits {
+            self.queue.put_at(due, then);
+        }
+        waits
     }
 
     /// Whether a leader was just lost, so that the next election gets extra time. A datagram from

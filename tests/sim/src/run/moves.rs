@@ -40,6 +40,10 @@ impl Run {
         let is_from_it = peer.sender(datagram) == Some(self.plan.ids[from]);
         if is_from_it && wire::decode(datagram, &Checksum).is_ok() {
             places.hear(node, from, way.from, self.queue.now());
+            let known = places.way(node, from);
+            if known.to == way.from && !places.reaches(from, known) {
+                self.note_old_address();
+            }
         }
     }
 
