@@ -369,10 +369,7 @@ impl Run {
             Event::Relief => self.on_relief(),
             Event::Calm => self.on_calm(),
             Event::Load => self.on_load(),
-            Event::LoadEnds => {
-                self.is_loaded = false;
-                self.load_is_borne()
-            }
+            Event::LoadEnds => self.on_load_ends(),
             Event::Turn => self.on_turn(),
             Event::LeaderDue => self.on_leader_due(),
             Event::Silence => self.on_silence(),

@@ -44,6 +44,8 @@ pub(super) fn episode(run: &Rc<Run>) {
     ]);
     run.sim.say(format_args!("founder {id}: {mishap:?}"));
     if run.permille(300) {
+        // Datagrams that a storm has delayed would keep the old address in use.
+        run.sim.sleep(run.sim.last_arrival().saturating_sub(run.sim.now()));
         run.expect_failover();
         run.sim.stop(id);
         run.sim.relocate(id);

@@ -92,6 +92,7 @@ fn seeds_that_have_found_faults_in_all_dimensions_keep_every_promise() {
         28_101_805_700,
         28_101_904_197,
         28_101_906_079,
+        28_102_101_970,
     ] {
         let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
         assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");

@@ -60,6 +60,12 @@ impl Plan {
         let later = self.slowness.later.map_or(Micros(0), Weather::round_trip);
         self.longest_election().max(self.calm.round_trip()).max(later)
     }
+
+    /// Whether a write can outlast a heartbeat.
+    #[must_use]
+    pub const fn has_slow_disks(&self) -> bool {
+        self.disk.sync.0 >= self.timing.heartbeat.0 * self.tick.0
+    }
 }
 
 /// Returns `weather` with this maximum round trip, unless its jitter is already larger.

@@ -24,7 +24,9 @@ pub(super) struct Calm {
     looks: u32,
     /// How often clients were given more time, and how far transfers had advanced by then.
     tours: u32,
-    pub(super) transferred: u64,
+    transferred: u64,
+    /// How often the steady load was prolonged.
+    loads: u32,
     /// The chunks that links had dropped when the faults stopped.
     pub(super) chunks_squeezed: u64,
     /// When a node last knew of a leader, and how often the wait for a new one was extended.
@@ -222,13 +224,24 @@ impl Run {
 
     /// Schedules the end of the workload, now that there is a leader.
     fn expect_silence(&mut self) {
-        let pace = self.plan.pace();
-        // In a small log the steady load takes every free slot, so clients must wait until it ends.
-        let rest = if self.is_loaded { REST } else { 0 };
-        if self.is_loaded {
-            self.queue.put_in(pace.times(SILENCE_AFTER), Event::LoadEnds);
+        let next = if self.is_loaded { Event::LoadEnds } else { Event::Silence };
+        self.queue.put_in(self.plan.pace().times(SILENCE_AFTER), next);
+    }
+
+    /// Ends the steady load. Beside a hung disk, its first commit may have to wait for a member's
+    /// snapshot, or for a leader on slow disks to notice the hang.
+    pub(super) fn on_load_ends(&mut self) -> Verdict {
+        let is_stuck = self.hung.is_some() && self.committed() <= self.committed_before;
+        let may_wait = is_stuck && (self.has_transfer_advanced() || self.plan.has_slow_disks());
+        if let Some(calm) = self.calm.as_mut().filter(|it| may_wait && it.loads < MOST_WAITS) {
+            calm.loads += 1;
+            self.expect_silence();
+            return Ok(());
         }
-        self.queue.put_in(pace.times(SILENCE_AFTER + rest), Event::Silence);
+        self.is_loaded = false;
+        // In a small log the load takes every free slot, so clients have waited until now.
+        self.queue.put_in(self.plan.pace().times(REST), Event::Silence);
+        self.load_is_borne()
     }
 
     /// Silences the clients, unless one may still be served. On slow links a client tries one
@@ -255,14 +268,10 @@ impl Run {
     /// Whether any node has accepted a snapshot chunk, or committed entries beside long commands,
     /// since the last call.
     fn has_transfer_advanced(&mut self) -> bool {
-        let total = self.transferred();
-        self.calm.as_mut().is_some_and(|calm| mem::replace(&mut calm.transferred, total) < total)
-    }
-
-    pub(super) fn transferred(&self) -> u64 {
         let peers = self.hosts.iter().filter_map(|host| host.peer.as_ref());
         let chunks: u64 = peers.map(|peer| u64::from(peer.raft().counters().chunks_taken)).sum();
-        chunks + if self.plan.long_bytes > 0 { self.committed().0 } else { 0 }
+        let total = chunks + if self.plan.long_bytes > 0 { self.committed().0 } else { 0 };
+        self.calm.as_mut().is_some_and(|calm| mem::replace(&mut calm.transferred, total) < total)
     }
 
     pub(super) fn on_leader_due(&mut self) -> Verdict {

@@ -70,12 +70,13 @@ impl Run {
         let is_far =
             self.plan.has_load && (self.plan.slowness.longest > Micros(0) || self.plan.ballast > 0);
         let pause = if is_far { pause.max(self.network.weather.round_trip()) } else { pause };
-        // Long commands leave little of the log, and a quota of one makes any snapshot slow.
+        // With a quota of one, any snapshot takes a heartbeat. Long commands leave little of the log.
         let own = self.leader().and_then(|it| self.plan.own_of(it, self.hosts[it].life));
-        let is_throttled = self.plan.has_load
-            && self.plan.long_bytes > 0
-            && own.is_some_and(|own| own.snapshot_chunks == 1);
         let heartbeat = Micros(self.plan.timing.heartbeat.0 * self.plan.tick.0);
+        let is_small = self.plan.logs.iter().any(|log| pause.times(log.slots as u64) < heartbeat);
+        let is_throttled = self.plan.has_load
+            && (self.plan.long_bytes > 0 || is_small)
+            && own.is_some_and(|own| own.snapshot_chunks == 1);
         let pause = if is_throttled { pause.max(Micros(heartbeat.0 / 2)) } else { pause };
         self.queue.put_in(pause.plus(Micros(1)), Event::Load);
         let Some(leader) = self.leader() else { return Ok(()) };
@@ -106,16 +107,9 @@ impl Run {
     pub(super) fn load_is_borne(&mut self) -> Verdict {
         self.note_states();
         let committed = self.committed();
-        // The majority may need a member that is still receiving a snapshot. The final check then
-        // requires the commit.
-        let mut peers = self.hosts.iter().filter_map(|host| host.peer.as_ref());
-        let is_transferring = peers.any(|peer| peer.raft().is_receiving_snapshot())
-            && self.calm.is_some_and(|calm| calm.transferred < self.transferred());
-        ensure(
-            12,
-            self.hung.is_none() || committed > self.committed_before || is_transferring,
-            || format!("nothing was committed behind {committed}, though most disks are well"),
-        )?;
+        ensure(12, self.hung.is_none() || committed > self.committed_before, || {
+            format!("nothing was committed behind {committed}, though most disks are well")
+        })?;
         // If the pace is a round trip, joining and a snapshot each take several.
         let patience =
             self.plan.pace().times(if self.plan.slowness.longest > Micros(0) { 15 } else { 5 });

@@ -85,7 +85,7 @@ impl Run {
 
     /// The time within which commands must commit again.
     fn borne_within(&self, kind: Kind) -> u64 {
-        let is_slow = self.plan.disk.sync.0 >= self.plan.timing.heartbeat.0 * self.plan.tick.0;
+        let is_slow = self.plan.has_slow_disks();
         BORNE_WITHIN + if kind == Kind::Hangs && is_slow { SLOW_DISK_GRACE } else { 0 }
     }
 
@@ -158,7 +158,7 @@ impl Run {
             let raft = leader.raft();
             raft.is_sending_snapshot()
                 && raft.counters().transfers_awaited > 0
-                && raft.status().limits.window_bytes < u32::from(raft.sizes().datagram)
+                && raft.status().limits.window_bytes <= u32::from(raft.sizes().datagram)
         })
     }
 
