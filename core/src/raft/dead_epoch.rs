@@ -162,7 +162,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Handles an answer, and returns whether it belongs to the current round.
     pub(super) fn on_answer(&mut self, from: MemberId, reply: &HelloReply) -> bool {
         let inquiry = &mut self.inquiry;
-        if inquiry.nonce.0 == 0 || reply.nonce != inquiry.nonce {
+        if inquiry.nonce.0 == 0 {
+            return false;
+        }
+        if reply.nonce != inquiry.nonce {
+            // Rounds are too short for the network, so this one waits for its answers.
+            inquiry.repeats = REPEATS;
             return false;
         }
         let ours = self.hard.epoch;

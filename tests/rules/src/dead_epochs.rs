@@ -48,6 +48,22 @@ pub fn a_round_that_somebody_does_not_answer_is_given_up() {
     assert_ne!(bench.raft.condition(), Condition::Halted);
 }
 
+/// Rounds get long enough for a network whose round trip is many election timeouts.
+pub fn a_dead_epoch_is_detected_although_answers_outlast_a_round() {
+    let mut bench = with_a_command();
+    let mut asked = heapless::Deque::<Nonce, 12>::new();
+    for _timeout in 0..80 {
+        if asked.is_full() {
+            let nonce = asked.pop_front().expect("it is full");
+            for id in [ONE, THREE] {
+                says(&mut bench, life(id, 1), nonce, Standing::Blank);
+            }
+        }
+        asked.push_back(looks_around(&mut bench)).expect("there is room");
+    }
+    assert_eq!(bench.raft.condition(), Condition::Halted);
+}
+
 /// A node is hopeless once other incarnations answer for a majority. It keeps following and voting,
 /// since it may just be behind.
 pub fn without_a_majority_that_may_be_alive_there_is_no_hope() {
