@@ -229,10 +229,12 @@ impl Run {
     }
 
     /// Ends the steady load. Beside a hung disk, its first commit may have to wait for a member's
-    /// snapshot, or for a leader on slow disks to notice the hang.
+    /// snapshot, or for the handover of a leader whose earlier writes were slow.
     pub(super) fn on_load_ends(&mut self) -> Verdict {
         let is_stuck = self.hung.is_some() && self.committed() <= self.committed_before;
-        let may_wait = is_stuck && (self.has_transfer_advanced() || self.plan.has_slow_disks());
+        let is_leader_hung = self.leader() == self.hung;
+        let may_wait = is_stuck
+            && (self.has_transfer_advanced() || is_leader_hung || self.plan.has_slow_disks());
         if let Some(calm) = self.calm.as_mut().filter(|it| may_wait && it.loads < MOST_WAITS) {
             calm.loads += 1;
             self.expect_silence();
