@@ -18,24 +18,32 @@ pub fn run(bytes: &[u8]) {
     let place = usize::from(input.byte()) % NODES;
     let (mut member, addresses) = (members[place].clone(), &addresses[place]);
     while let Some(kind) = input.next() {
-        let event = |member: &mut Member, event: Event<'_>| {
-            if let Err(why) = member.step(event, kind & 64 != 0) {
-                panic!("{why}");
+        let (command, forged);
+        let event = match kind % 8 {
+            0 => Event::Wait,
+            1 => Event::Arrival(input.run()),
+            2 => Event::Write,
+            3 => {
+                command = [kind];
+                Event::Propose(&command)
             }
-        };
-        match kind % 8 {
-            0 => event(&mut member, Event::Wait),
-            1 => event(&mut member, Event::Arrival(input.run())),
-            2 => event(&mut member, Event::Write),
-            3 => event(&mut member, Event::Propose(&[kind])),
             _ => {
                 let from = &addresses[usize::from(kind >> 3) % addresses.len()];
-                let datagram = forge(from, input.byte(), input.byte(), input.run());
-                event(&mut member, Event::Arrival(&datagram));
+                forged = forge(from, input.byte(), input.byte(), input.run());
+                Event::Arrival(&forged)
             }
+        };
+        let is_reminder = matches!(event, Event::Arrival([_, REMINDER, ..]));
+        match member.step(event, kind & 64 != 0) {
+            Ok(_) => {}
+            // A member believes a peer that says it has lost entries, and stops with its data intact.
+            Err(why) if is_reminder && why.to_string().ends_with("RolledBack") => return,
+            Err(why) => panic!("{why}"),
         }
     }
 }
+
+const REMINDER: u8 = 22;
 
 type Cluster = ([Member; NODES], [Vec<Vec<u8>>; NODES]);
 
