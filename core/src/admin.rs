@@ -101,7 +101,7 @@ pub enum FoundAloneError {
     OtherEpoch(Epoch),
     /// The node holds no data.
     Blank,
-    /// A leader was heard within the minimum election timeout. Holds it, if known.
+    /// A leader was heard within the minimum election timeout. Only an older node omits its id.
     HasLeader(Option<NodeId>),
     /// A majority of the voters answers, and will elect a leader.
     HasQuorum,

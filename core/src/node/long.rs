@@ -76,6 +76,8 @@ impl Long {
 #[derive(Debug)]
 struct Run {
     term: Term,
+    /// The configuration whose members have confirmed that they apply it.
+    configuration: Index,
     session: SessionId,
     sequence: u64,
     /// Its level, followed by the data of an ordinary entry.
@@ -185,7 +187,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             return self.busy();
         };
         let bytes = [head, command].concat();
-        let run = Run { term: self.raft.term(), session, sequence, bytes, proposed: 0 };
+        let (term, configuration) = (self.raft.term(), self.raft.configuration().index);
+        let run = Run { term, configuration, session, sequence, bytes, proposed: 0 };
         let work = run.work();
         (self.long.run, self.long.has_work) = (Some(run), true);
         work
@@ -202,6 +205,12 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let Some(mut run) = self.long.run.take() else { return false };
         if self.raft.role() != RoleName::Leader || self.raft.term() != run.term {
             return false;
+        }
+        // A new member may be too old for the command. The client's retry has it asked.
+        if run.proposed == 0 && run.configuration != self.raft.configuration().index {
+            count(&mut self.raft.counters_mut().busy);
+            self.pending.defer((run.session, run.sequence));
+            return true;
         }
         let is_over = |it: &EntryId| it.term != run.term || it.index <= self.raft.commit();
         while self.long.uncommitted.front().is_some_and(is_over) {

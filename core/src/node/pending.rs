@@ -302,6 +302,14 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         }
     }
 
+    /// Answers a command that has not reached the log with `Busy`.
+    #[cfg(feature = "alloc")]
+    pub(super) fn defer(&mut self, command: (SessionId, u64)) {
+        self.answer_all(|work| {
+            matches!(work, Work::Entry(_, Some(it)) if *it == command).then_some(Work::Busy)
+        });
+    }
+
     /// Whether this client has a pending query. If so, the reply goes to its latest source address.
     ///
     /// The request may be a retransmission, which must not restart the read: a read slower than the

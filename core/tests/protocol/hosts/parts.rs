@@ -1,7 +1,9 @@
 //! How a leader appends a long command, and what it tells a driver about it.
 
 use coracle::message::{Refusal, Want};
-use coracle::{ClusterId, Epoch, LONG_LEVEL, LongReadiness, RoleName, SessionId, StateMachine};
+use coracle::{
+    Change, ClusterId, Epoch, LONG_LEVEL, LongReadiness, NodeId, RoleName, SessionId, StateMachine,
+};
 
 use super::notes::{NOTE, Note};
 use super::setup::{BOARD, Cluster, Drive, HOST, LIMITS, Program, Said, command, formed, ready};
@@ -60,6 +62,27 @@ fn parts_are_sent_by_the_poll_that_proposes_them() {
     cluster.settle();
     cluster.pass(2 * LATENCY);
     assert_eq!(cluster.node(0).machine().lengths, [1500]);
+}
+
+#[test]
+fn a_change_of_members_defers_a_long_command_only_before_its_first_part() {
+    for has_begun in [false, true] {
+        let (mut cluster, session) = ready([HOST; 3]);
+        let note = NOTE.padded(9000);
+        cluster.deliver(1, command(session, 1, &note));
+        assert!(!has_begun || cluster.node(0).propose_parts());
+        cluster.node(0).storage_mut().is_durable = true;
+        cluster.node(0).change(Change::Demote(NodeId(2))).unwrap();
+        if has_begun {
+            assert_eq!(cluster.said(), [Said::Applied]);
+        } else {
+            assert_eq!(cluster.said(), [Said::Busy]);
+            assert_eq!(cluster.node(0).raft().counters().busy, 1);
+            assert_eq!(cluster.node(0).parts_proposed(), 0);
+            assert_eq!(cluster.ask(1, command(session, 1, &note)), Said::Applied);
+        }
+        cluster.expect(&[9000]);
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use coracle::message::{Message, Request, Want};
 use coracle::wire::decode;
-use coracle::{Checksum, Entry, Index, LONG_LEVEL, MemberId, RoleName};
+use coracle::{Checksum, Entry, Index, LONG_LEVEL, RoleName};
 
 use super::Run;
 use crate::clock::FINE;
@@ -89,12 +89,10 @@ impl Run {
         let is_same = host.looked_at.term == last.term;
         let mut index =
             if is_same { host.looked_at.index.next() } else { raft.base().index.next() };
-        let (mut has_new, mut is_long) = (false, true);
+        let mut has_new = false;
         while index <= last.index {
-            let is_new = |it: &Entry<'_>| it.id.term == last.term && command_level(it) > 1;
-            if let Some(entry) = raft.entry(index).filter(is_new) {
-                (has_new, is_long) = (true, is_long && entry.level == LONG_LEVEL);
-            }
+            let entry = raft.entry(index);
+            has_new |= entry.is_some_and(|it| it.id.term == last.term && command_level(&it) > 1);
             index = index.next();
         }
         let members = &raft.configuration().members;
@@ -105,11 +103,7 @@ impl Run {
         }
         // A witness applies nothing, so its level does not matter.
         let servers = members.iter().filter(|member| !member.is_witness() && has_new);
-        // A long command is admitted before its first part is appended. A member that is added in
-        // between is like one added just after a short command.
-        let was_there =
-            |it: &MemberId| !is_long || raft.applied_configuration().find(*it).is_some();
-        for member in servers.map(|member| member.member).filter(was_there) {
+        for member in servers.map(|member| member.member) {
             // Once the cluster has reached the level, members are no longer asked.
             let has_said = moment.is_some() || self.records.endings.knows(member);
             let known = self.place_of(member.id).map_or(0, |place| self.hosts[place].known);
