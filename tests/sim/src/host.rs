@@ -72,6 +72,8 @@ pub struct Host {
     pub life: u32,
     /// The node's heartbeat and timeouts.
     pub timing: Timing,
+    /// Whether a write of this life has hung before the faults stopped.
+    pub has_hung: bool,
     /// The last record covered by the pending sync.
     pub syncing: u64,
     /// Ticks elapsed in this life, and the current configuration with the tick at which it took
@@ -118,6 +120,7 @@ impl Host {
             crash_in_write: None,
             life: 0,
             timing: plan.timing,
+            has_hung: false,
             syncing: 0,
             ticks: 0,
             counts_since: (Index::ZERO, 0),
@@ -149,6 +152,7 @@ impl Host {
         now: Micros,
     ) -> Result<(), Violation> {
         self.life += 1;
+        self.has_hung = false;
         self.clock = Clock::new(plan.tick, now);
         self.inbox.clear();
         self.tape.borrow_mut().clear();

@@ -457,6 +457,7 @@ impl Run {
         }
         let until = self.hosts[node].hangs_until;
         if until > self.queue.now() {
+            self.hosts[node].has_hung |= self.calm.is_none();
             self.queue.put_at(until, Event::Sync { node, life, upto });
             return Ok(());
         }
