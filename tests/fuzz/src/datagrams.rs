@@ -3,7 +3,7 @@
 
 use std::sync::OnceLock;
 
-use coracle_search::member::{Event, Member, NODES, Settings};
+use coracle_search::member::{Event, Member, NODES, REMINDER, Settings};
 use coracle_search::start::members;
 
 use crate::input::{Input, address, forge};
@@ -37,13 +37,11 @@ pub fn run(bytes: &[u8]) {
         match member.step(event, kind & 64 != 0) {
             Ok(_) => {}
             // A member believes a peer that says it has lost entries, and stops with its data intact.
-            Err(why) if is_reminder && why.to_string().ends_with("RolledBack") => return,
+            Err(_) if is_reminder && member.is_rolled_back() => return,
             Err(why) => panic!("{why}"),
         }
     }
 }
-
-const REMINDER: u8 = 22;
 
 type Cluster = ([Member; NODES], [Vec<Vec<u8>>; NODES]);
 

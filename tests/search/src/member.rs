@@ -395,6 +395,12 @@ impl Member {
         self.core.commit() > Index::ZERO && self.core.commit() == self.core.last().index
     }
 
+    /// Whether it has stopped because a peer says that it has lost acknowledged entries.
+    #[must_use]
+    pub fn is_rolled_back(&self) -> bool {
+        self.core.violation() == Some(coracle::Violation::RolledBack)
+    }
+
     /// The name of its role.
     #[must_use]
     pub fn role(&self) -> &'static str {
@@ -507,8 +513,11 @@ fn known(entry: &[u8]) -> Known {
 /// anything.
 #[must_use]
 pub fn is_lending(datagram: &[u8]) -> bool {
-    matches!(datagram.get(1).map(|code| code & 0x3f), Some(19 | 20 | 22))
+    matches!(datagram.get(1).map(|code| code & 0x3f), Some(19 | 20 | REMINDER))
 }
+
+/// The kind of datagram that tells a member what it has acknowledged.
+pub const REMINDER: u8 = 22;
 
 /// A constant random source: a node's behaviour must follow from its fingerprint, which omits its
 /// random state. Election timeouts lie in the middle of their range, so a voter forgets its leader
