@@ -148,9 +148,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         timing.election_min.max(slowest.times(3))
     }
 
-    /// Whether this voter was heard recently and lacks only the entries in flight.
+    /// Whether this voter was heard recently and lacks at most a window of committed entries. The
+    /// others do not count: under load no voter has them, and the transfer stops further ones.
     fn can_succeed(&self, peer: usize) -> bool {
-        self.keeps_up(peer, self.options.window_bytes)
+        let uncommitted = self.log.bytes_between(self.commit(), self.log.last().index);
+        self.keeps_up(peer, self.options.window_bytes.saturating_add(uncommitted))
     }
 
     /// The most up-to-date voter that can succeed us, preferring those that have not failed to.

@@ -183,6 +183,15 @@ fn nobody_takes_over_that_is_silent_or_lacks_much() {
 }
 
 #[test]
+fn a_backlog_of_uncommitted_entries_does_not_prevent_a_transfer() {
+    let mut bench = Bench::leader(&[1]);
+    for _ in 0..4 {
+        bench.propose(&[7; 80]);
+    }
+    assert_eq!(bench.raft.transfer(Some(THREE)), Ok(THREE));
+}
+
+#[test]
 fn a_leader_whose_only_other_server_is_silent_hands_over_to_no_witness() {
     let mut members = voters(3);
     members[2].sizes = Sizes::witness(DATAGRAM_BYTES);
