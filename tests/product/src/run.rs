@@ -19,6 +19,7 @@ mod storm;
 
 use std::cell::{Cell, RefCell};
 use std::fmt::Display;
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -58,7 +59,7 @@ pub(crate) struct Run {
     /// Since when a majority is healthy, if it is.
     healthy_since: Cell<Option<Duration>>,
     /// When members were stopped or handed over while a majority was healthy.
-    failovers: RefCell<Vec<Duration>>,
+    failovers: RefCell<Vec<Range<Duration>>>,
     /// Whether a new epoch is expected.
     may_lose_data: Cell<bool>,
     /// How often the operator has started a new cluster from a survivor or a backup.
@@ -410,9 +411,11 @@ impl Run {
         self.healthy_since.set(is_healthy.then(|| self.sim.now()));
     }
 
-    /// Records that the leader may change now.
+    /// Records that the leader may change now. Heartbeats that an earlier storm has delayed postpone
+    /// the election.
     fn expect_failover(&self) {
-        self.failovers.borrow_mut().push(self.sim.now());
+        let now = self.sim.now();
+        self.failovers.borrow_mut().push(now..self.sim.last_arrival().max(now) + self.failover());
     }
 
     /// For how long the cluster has certainly served since `from`, without interruption but for failovers.
@@ -422,9 +425,9 @@ impl Run {
         else {
             return Duration::ZERO;
         };
-        let each = self.failover();
         let failovers = self.failovers.borrow();
-        let lost: Duration = failovers.iter().filter(|at| **at + each > from).map(|_| each).sum();
+        let recent = failovers.iter().filter(|it| it.end > from);
+        let lost: Duration = recent.map(|it| it.end.saturating_sub(it.start)).sum();
         self.sim.now().saturating_sub(from + lost)
     }
 

@@ -93,6 +93,8 @@ fn seeds_that_have_found_faults_in_all_dimensions_keep_every_promise() {
         28_101_904_197,
         28_101_906_079,
         28_102_101_970,
+        28_102_308_790,
+        28_102_403_701,
     ] {
         let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
         assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");
