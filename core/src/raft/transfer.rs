@@ -38,7 +38,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     ///
     /// The node refuses proposals until the successor leads or the transfer times out. The timeout
     /// is the shortest election timeout or three broadcast times, whichever is longer. It is extended
-    /// if our own election was slow, as it is on slow disks.
+    /// if our own election or our last write was slow.
     ///
     /// # Errors
     /// [`TransferError`]: nothing has changed.
@@ -82,7 +82,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 peer
             }
         };
-        self.begin_transfer(peer, self.write_time());
+        // A successor whose log is full must first save a snapshot.
+        self.begin_transfer(peer, self.write_time().plus(self.snapshot_time()));
         if let Role::Leader(Leader { transfer: Some(transfer), .. }) = &mut self.role {
             transfer.needs_log = needs_log;
             if to.is_some() {

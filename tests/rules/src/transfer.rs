@@ -312,3 +312,41 @@ pub fn a_leader_with_a_slow_disk_gives_its_successor_time_to_store_its_vote() {
     assert_eq!(bench.raft.role(), RoleName::Leader);
     assert_eq!(bench.raft.counters().transfers_failed, 0);
 }
+
+/// On slow disks, a successor whose log is full needs the time for a snapshot before it catches up.
+pub fn a_leader_whose_last_write_was_slow_waits_longer_for_its_successor_to_catch_up() {
+    let waits = [false, true].map(|is_slow| {
+        let mut bench = crate::candidacy::slow_candidate();
+        bench.finish(0);
+        bench.persisting = Persisting::AtOnce;
+        bench.drive();
+        let term = bench.raft.term().0;
+        let mut sent = bench.answers(ONE, granted(term));
+        for beat in 0..8 {
+            [ONE, THREE].iter().for_each(|peer| bench.accepts(&sent, *peer));
+            bench.drive();
+            match beat {
+                2 if is_slow => {
+                    bench.persisting = Persisting::Submitted;
+                    bench.propose(b"slow");
+                }
+                5 if is_slow => {
+                    bench.persisting = Persisting::AtOnce;
+                    bench.finish(0);
+                }
+                _ => {}
+            }
+            sent = bench.beats();
+        }
+        bench.propose(b"unstored");
+        assert_eq!(bench.raft.transfer(Some(THREE)), Ok(THREE));
+        let mut waited = 0;
+        while bench.raft.counters().transfers_failed == 0 {
+            let sent = bench.beats();
+            bench.accepts(&sent, ONE);
+            waited += HEARTBEAT.0;
+        }
+        waited / ELECTION_MAX.0
+    });
+    assert_eq!(waits, [7, 19]);
+}
