@@ -202,10 +202,12 @@ impl Run {
         waits
     }
 
-    /// Postpones the final check if jitter of an election timeout has just deposed the leader.
+    /// Postpones the final check if jitter has just deposed the leader. It can where the gap between
+    /// two replies reaches an election timeout.
     pub(super) fn waits_for_last_leader(&mut self) -> bool {
-        let shortest = Micros(self.plan.timing.election_min.0 * self.plan.tick.0);
-        self.network.weather.jitter >= shortest && self.waits_for_next_leader(Event::AgreementDue)
+        let (timing, tick) = (self.plan.timing, self.plan.tick.0);
+        let gap = timing.heartbeat.0 * tick + 2 * self.network.weather.jitter.0;
+        gap >= timing.election_min.0 * tick && self.waits_for_next_leader(Event::AgreementDue)
     }
 
     /// Whether the election gets one more try. Yielding makes split votes rare on slow links, but
