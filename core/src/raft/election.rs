@@ -115,8 +115,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             || request.term == self.hard.term && self.links.get(peer).is_some_and(has_our_vote)
     }
 
-    /// Refuses a vote request. The reply carries our term.
+    /// Refuses a vote request out of loyalty. The reply carries our term.
+    ///
+    /// A candidate takes a refusal in its own term as final. So while our vote in that term is still
+    /// free, we stay silent, and it asks again.
     pub(super) fn refuse_vote(&mut self, peer: usize, request: VoteRequest) {
+        if request.term == self.hard.term && self.hard.vote.is_none() && self.leader().is_none() {
+            return;
+        }
         self.owe(peer, Owed::Vote(Granted { asked: request.term, granted: false }));
     }
 

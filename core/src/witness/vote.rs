@@ -138,6 +138,12 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         // While we hear a leader, even a later term is ignored (thesis 4.2.3).
         if is_free {
             self.reach_term(request.term);
+        } else if request.term == self.hard.term
+            && self.hard.vote.is_none()
+            && self.leader.is_none()
+        {
+            // The candidate would take a refusal in its own term as final.
+            return;
         }
         let Some(server) = self.servers.get(place) else { return };
         let candidate = MemberId { id: server.id, incarnation: server.incarnation };

@@ -4,8 +4,8 @@ use coracle::wire::{Header, Introduction, Route};
 use coracle::{Incarnation, MemberId, Term, Ticks};
 
 use crate::harness::{
-    Bench, ELECTION_MIN, FIVE, FOUR, ONE, Persisting, THREE, TWO, at, heartbeat, member, pre_vote,
-    vote,
+    Bench, ELECTION_MIN, FIVE, FOUR, ONE, Persisting, THREE, TWO, at, heartbeat, member,
+    pre_granted_in, pre_vote, vote,
 };
 
 /// Figure 2, RequestVote receiver 1: "reply false if term < currentTerm".
@@ -109,6 +109,19 @@ pub fn a_vote_survives_a_restart() {
     bench.restart();
     assert_eq!(bench.answers(THREE, vote(2, at(1, 1))).verdict_to(THREE), Some(false));
     assert_eq!(bench.answers(ONE, vote(2, at(1, 1))).verdict_to(ONE), Some(true));
+}
+
+/// A candidate does not ask again after a refusal in its term, but the voter's loyalty soon ends.
+pub fn a_loyal_voter_postpones_its_answer_to_a_candidate_of_its_own_term() {
+    let mut bench = Bench::follower(&[1]);
+    bench.answers(ONE, heartbeat(1, at(1, 1), 0));
+    bench.answers(THREE, pre_granted_in(2, 3));
+    assert_eq!(bench.reacts(THREE, vote(3, at(1, 1))).verdict_to(THREE), Some(false));
+    assert_eq!(bench.reacts(THREE, vote(2, at(1, 1))).verdict_to(THREE), None);
+    bench.pass_unseen(ELECTION_MIN);
+    assert_eq!(bench.answers(THREE, vote(2, at(1, 1))).verdict_to(THREE), Some(true));
+    bench.answers(ONE, heartbeat(3, at(1, 1), 0));
+    assert_eq!(bench.reacts(THREE, vote(3, at(1, 1))).verdict_to(THREE), Some(false));
 }
 
 /// Section 5.2; PITFALLS 4: a node that steps down keeps its vote for itself in that term.

@@ -98,6 +98,23 @@ fn a_vote_is_repeated_while_other_candidates_are_ignored() {
     }
 }
 
+#[test]
+fn a_candidate_of_its_own_term_gets_no_answer_until_a_restarts_loyalty_has_ended() {
+    let mut witness = follower();
+    witness.tick(Ticks(LOYALTY));
+    let request = VoteRequest { term: Term(6), last: SEEN, is_handover: false };
+    tell(&mut witness, OTHER, &Message::Vote(VoteRequest { last: EntryId::default(), ..request }));
+    assert_eq!(said(&mut witness), Some((Kind::VoteReply, Some(false), None)));
+    witness.hear();
+    for (term, reply) in [(6, None), (7, Some((Kind::VoteReply, Some(false), None)))] {
+        tell(&mut witness, OTHER, &Message::Vote(VoteRequest { term: Term(term), ..request }));
+        assert_eq!(said(&mut witness), reply);
+    }
+    witness.tick(Ticks(LOYALTY));
+    tell(&mut witness, OTHER, &Message::Vote(request));
+    assert_eq!(said(&mut witness), Some((Kind::VoteReply, Some(true), None)));
+}
+
 /// A candidate that lacks entries hears that another server's would be enough.
 #[test]
 fn a_witness_lends_nothing_but_hope_to_a_candidate_that_lacks_what_it_has_seen() {
