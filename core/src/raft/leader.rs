@@ -232,7 +232,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             progress.timer.restart(self.now, progress.patience(self.now, limits));
             self.wake = self.wake.min(progress.timer.at());
         }
-        if progress.next <= last || leader.transfer.is_some() {
+        if let Some(transfer) = &mut leader.transfer {
+            transfer.on_reply(peer);
+            self.sends.insert(peer);
+        } else if progress.next <= last {
             self.sends.insert(peer);
         }
         // A leader that has delayed its first entry needs this even if everything is committed.

@@ -23,12 +23,20 @@ pub(crate) struct Transfer {
     pub(crate) peer: usize,
     /// When it times out, and proposals resume.
     pub(crate) ends_at: Ticks,
-    /// Whether the successor has been told to campaign since the last heartbeat.
+    /// Whether the successor has been told to campaign since the last heartbeat and its last reply.
     is_told: bool,
     /// Whether the successor must first store our whole log.
     needs_log: bool,
     /// The peers that may take the successor's place if it declines.
     others: PeerSet,
+}
+
+impl Transfer {
+    /// A successor that still acknowledges appends is told again: an append may have overtaken the
+    /// `TimeoutNow`, and so made it stale.
+    pub(super) const fn on_reply(&mut self, peer: usize) {
+        self.is_told &= peer != self.peer;
+    }
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {

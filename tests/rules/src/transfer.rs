@@ -350,3 +350,15 @@ pub fn a_leader_whose_last_write_was_slow_waits_longer_for_its_successor_to_catc
     });
     assert_eq!(waits, [7, 19]);
 }
+
+/// The order is stale if a later append overtakes it, and the transfer may last only two heartbeats.
+pub fn a_successor_that_still_follows_is_told_again_at_once() {
+    let mut bench = Bench::leader(&[1]);
+    let beats = bench.beats();
+    assert_eq!(bench.raft.transfer(Some(THREE)), Ok(THREE));
+    assert!(bench.drive().timeout_now_to(THREE).is_some());
+    bench.accepts(&beats, ONE);
+    assert!(bench.drive().timeout_now_to(THREE).is_none());
+    bench.accepts(&beats, THREE);
+    assert!(bench.drive().timeout_now_to(THREE).is_some());
+}
