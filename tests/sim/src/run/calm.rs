@@ -234,9 +234,9 @@ impl Run {
     /// snapshot, or for the handover of a leader that expects slow writes, since its election was slow.
     pub(super) fn on_load_ends(&mut self) -> Verdict {
         let is_stuck = self.hung.is_some() && self.committed() <= self.committed_before;
-        let has_slow_links = self.plan.slowness.longest > Micros(0);
-        let is_patient = |it| self.hung == Some(it) && (has_slow_links || self.hosts[it].has_hung);
-        let was_slow = self.plan.has_slow_disks() || self.leader().is_some_and(is_patient);
+        let was_slow = self.plan.has_slow_disks()
+            || self.plan.slowness.longest > Micros(0)
+            || self.hung.is_some_and(|it| self.hosts[it].has_hung);
         let may_wait = is_stuck && (self.has_transfer_advanced() || was_slow);
         if let Some(calm) = self.calm.as_mut().filter(|it| may_wait && it.loads < MOST_WAITS) {
             calm.loads += 1;
