@@ -16,6 +16,7 @@
 
 use rand_core::Rng;
 
+use super::formation::REPEATS;
 use super::link::{Link, Owed};
 use super::role::Role;
 use super::{Raft, nonzero};
@@ -108,20 +109,27 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             is_voter: part != Part::Learner,
         };
         if let Err(why) = self.change(&[change]) {
+            let mut span = self.options.timing.election_min;
             if matches!(why, ChangeError::TooManyMembers { .. }) {
                 count(&mut self.crowding.times);
                 self.crowding.last = Some(from);
+                // It skips a hello, or its challenge could always block that of a node that fits.
+                span = span.max(self.options.timing.heartbeat.times(u64::from(REPEATS) + 1));
             }
-            self.put_off(asked, self.options.timing.election_min);
+            self.put_off(asked, span);
         }
     }
 
     /// Whether the incarnation that a recruit was to replace has come back at the same address, so
-    /// the recruit must be dead. It would otherwise occupy a member slot forever, and never report
-    /// its command level.
+    /// the recruit must be dead. That may be the leader itself. The recruit would otherwise occupy a
+    /// member slot forever, and never report its command level.
     #[inline(never)]
     pub(super) fn is_displaced(&self, recruit: &Member) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
+        if recruit.member.id == self.options.id {
+            let is_here = |us: &Member| us.address == recruit.address;
+            return leader.transfer.is_none() && self.listing().is_some_and(is_here);
+        }
         let there = || {
             let peers = self.links.iter().zip(&leader.progress);
             peers.filter(|(link, _)| {

@@ -24,6 +24,10 @@ fn a_leader_says_that_it_has_no_room_for_a_node_that_comes_back() {
     assert_eq!(crowding.last, Some(member));
     assert!(crowding.times > 0);
     assert_eq!(cluster.node(back).raft().condition(), Condition::Blank);
+    // It says hello every eight heartbeats. Every other time is left to nodes that may fit.
+    cluster.pass(160 * HEARTBEAT);
+    let later = cluster.node(leader).status().crowding.expect("this version says it");
+    assert_eq!(later.times - crowding.times, 10);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use coracle::{
 
 use crate::harness::{
     Bench, DATAGRAM_BYTES, ELECTION_MAX, ELECTION_MIN, FOUR, HEARTBEAT, MEMBERS, ONE, Run, Sent,
-    Small, THREE, append, at, configuration, heartbeat, matched, member, sizes, vote, voters,
+    Small, THREE, TWO, append, at, configuration, heartbeat, matched, member, sizes, vote, voters,
 };
 
 /// A hello may be old, so the leader challenges it, and believes only the answer.
@@ -149,6 +149,21 @@ pub fn a_recruit_is_dropped_when_the_life_that_it_was_to_replace_is_back_at_its_
         }
         assert_eq!(bench.raft.configuration().find(NEW).is_some(), stays);
         assert!(bench.raft.configuration().find(member(THREE)).is_some());
+    }
+}
+
+/// The node that has its own directory again may be the one that is elected.
+pub fn a_recruit_that_was_to_replace_the_leader_at_its_address_is_dropped() {
+    let new = MemberId { id: TWO, ..NEW };
+    for (address, stays) in [(Address::EMPTY, false), (there(), true)] {
+        let mut bench = with_three_silent();
+        let sizes = sizes(DATAGRAM_BYTES);
+        let recruit = Change::Add { member: new, sizes, address, is_voter: true };
+        bench.raft.change(&[recruit]).expect("a change");
+        for _ in 0..3 {
+            beat(&mut bench);
+        }
+        assert_eq!(bench.raft.configuration().find(new).is_some(), stays);
     }
 }
 
