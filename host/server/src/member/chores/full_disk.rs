@@ -58,18 +58,19 @@ impl FullDisk {
         let mut others: Vec<&Status> = told.values().filter(|it| it.epoch == epoch).collect();
         others.sort_by_key(|it| raft.has_failed_to_succeed(it.member.id));
         let id = raft.member().id;
+        let mut able =
+            others.iter().filter(|it| has_room(it) && !is_witness(it)).map(|it| it.member.id);
         if is_blocked && let Some(to) = median(node, &others) {
             if node.nominate(to).is_ok() {
                 warn!(
                     "Node {id} hands leadership over to node {to}: the others have no room for its entries"
                 );
             }
-        } else if is_full {
-            let mut able =
-                others.iter().filter(|it| has_room(it) && !is_witness(it)).map(|it| it.member.id);
-            if let Some(to) = able.find(|to| node.transfer(Some(*to)).is_ok()) {
-                warn!("Node {id} hands leadership over to node {to}: its own disk is full");
-            }
+        } else if is_full && let Some(to) = able.find(|to| node.transfer(Some(*to)).is_ok()) {
+            warn!("Node {id} hands leadership over to node {to}: its own disk is full");
+        } else if told.len() < contacts.others(node, |it| it.part == Part::Voter).len() {
+            // A missing answer may only be late, as after the restart of a sealed member.
+            self.ask_at = self.ask_at.min(now.plus(Ticks(self.tolerance.0 / TIMEOUTS)));
         }
     }
 }
