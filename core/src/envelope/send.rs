@@ -87,12 +87,18 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
             }
             Destination::Client(_) | Destination::Peer(..) => None,
         };
-        // If a member and a client share an address, use the one met last.
-        if let Some(guest) = guest.filter(|it| peer.is_none_or(|peer| peer.proved < it.proved)) {
+        let peer = peer.filter(|peer| !self.is_over(FAITH, peer.proved));
+        // If a member and a client share an address, use the one met last, unless the client's key
+        // has been retired since.
+        let is_preferred = |it: &&Process| {
+            peer.is_none_or(|peer| {
+                peer.proved < it.proved && self.keys.find(it.subkey.key).is_some()
+            })
+        };
+        if let Some(guest) = guest.filter(is_preferred) {
             let way = Way::Sealed { to: guest.salt, key: guest.subkey.key };
             return (!self.is_over(TRUST, guest.proved)).then_some(way);
         }
-        let peer = peer.filter(|peer| !self.is_over(FAITH, peer.proved));
         let sealed = |process: &Process, key| Way::Sealed { to: process.salt, key };
         match self.own_key() {
             Some(key) => match peer {

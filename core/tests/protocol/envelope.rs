@@ -428,6 +428,18 @@ fn of_two_processes_at_an_address_the_one_that_was_met_last_gets_its_answers() {
 }
 
 #[test]
+fn a_member_gets_the_answers_for_its_address_once_the_key_of_a_client_there_is_retired() {
+    let new = Key::Member([77; 32]);
+    let mut node = Process::new(1, 1, &[new, SECRET]);
+    let mut member = Process::new(3, 1, &[new]);
+    meet(&mut member, &mut node, 50);
+    node.envelope.tick(BEAT);
+    meet(&mut Process::new(101, 1, &[SECRET.client().unwrap()]), &mut node, 50);
+    node.envelope.replace_keys(&[new]).unwrap();
+    assert!(understands(&mut member, &answer(&mut node, 50)));
+}
+
+#[test]
 fn a_client_is_answered_where_it_was_heard_last_and_as_it_has_spoken() {
     let mut node = Process::new(1, 1, &[SECRET, Key::Plain]);
     let key = SECRET.client().unwrap();
