@@ -95,6 +95,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.write_time().times(6).min(self.options.timing.election_max.times(3 * PATIENCE))
     }
 
+    /// The time that a successor may need to store what it lacks, after a snapshot if its log is full.
+    /// Our election may have been quick by luck, so a slow write since then counts too.
+    pub(super) fn catch_up_time(&self) -> Ticks {
+        match self.medium.was_late {
+            true => self.options.timing.election_max.times(PATIENCE).plus(self.snapshot_time()),
+            false => self.write_time(),
+        }
+    }
+
     /// Records that the snapshot being saved has made progress, so that it does not count as a stall.
     pub(crate) fn on_snapshot_progress(&mut self) {
         if self.durability.durable_last() == self.log.last().index {

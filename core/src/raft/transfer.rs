@@ -90,8 +90,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 peer
             }
         };
-        // A successor whose log is full must first save a snapshot.
-        self.begin_transfer(peer, self.write_time().plus(self.snapshot_time()));
+        self.begin_transfer(peer, self.catch_up_time());
         if let Role::Leader(Leader { transfer: Some(transfer), .. }) = &mut self.role {
             transfer.needs_log = needs_log;
             if to.is_some() {

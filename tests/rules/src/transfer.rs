@@ -315,13 +315,16 @@ pub fn a_leader_with_a_slow_disk_gives_its_successor_time_to_store_its_vote() {
 
 /// On slow disks, a successor whose log is full needs the time for a snapshot before it catches up.
 pub fn a_leader_whose_last_write_was_slow_waits_longer_for_its_successor_to_catch_up() {
-    let waits = [false, true].map(|is_slow| {
-        let mut bench = crate::candidacy::slow_candidate();
-        bench.finish(0);
-        bench.persisting = Persisting::AtOnce;
-        bench.drive();
-        let term = bench.raft.term().0;
-        let mut sent = bench.answers(ONE, granted(term));
+    let cases = [(false, false), (false, true), (true, false), (true, true)];
+    let waits = cases.map(|(was_slow, is_slow)| {
+        let (mut bench, mut sent) = Bench::new_leader(&[1]);
+        if was_slow {
+            bench = crate::candidacy::slow_candidate();
+            bench.finish(0);
+            bench.persisting = Persisting::AtOnce;
+            bench.drive();
+            sent = bench.answers(ONE, granted(bench.raft.term().0));
+        }
         for beat in 0..8 {
             [ONE, THREE].iter().for_each(|peer| bench.accepts(&sent, *peer));
             bench.drive();
@@ -348,7 +351,7 @@ pub fn a_leader_whose_last_write_was_slow_waits_longer_for_its_successor_to_catc
         }
         waited / ELECTION_MAX.0
     });
-    assert_eq!(waits, [7, 19]);
+    assert_eq!(waits, [0, 4, 7, 19]);
 }
 
 /// The order is stale if a later append overtakes it, and the transfer may last only two heartbeats.
