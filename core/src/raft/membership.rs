@@ -228,8 +228,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Stops replicating to removed members whose grace period has ended.
     pub(super) fn drop_removed_followers(&mut self) {
-        for (peer, link) in self.links.iter().enumerate() {
-            if !link.is_named && link.leaves_at <= self.now {
+        let index = self.configuration.index;
+        let soon = self.now.plus(self.options.timing.election_max.times(2));
+        for (peer, link) in self.links.iter_mut().enumerate().filter(|(_, link)| !link.is_named) {
+            // One that holds its removal needs only the commit, however slow others have been. It
+            // cannot ask to come back while it hears us.
+            if self.role.progress(peer).is_some_and(|it| it.matched.min(self.commit) >= index) {
+                link.leaves_at = link.leaves_at.min(soon);
+            }
+            if link.leaves_at <= self.now {
                 self.followers.remove(peer);
                 self.sends.remove(peer);
             }

@@ -9,9 +9,9 @@ use coracle::{
 
 use crate::harness::cluster::{Cluster, Told};
 use crate::harness::{
-    Bench, DATAGRAM_BYTES, ELECTION_MAX, ELECTION_MIN, FIVE, FOUR, HEARTBEAT, MEMBERS, ONE, Run,
-    Sent, Small, THREE, TWO, append, at, configuration, entries, heartbeat, matched, member,
-    mismatch, pre_vote, sizes, vote,
+    Bench, DATAGRAM_BYTES, ELECTION_MAX, ELECTION_MIN, FIVE, FOUR, HEARTBEAT, MEMBERS, ONE,
+    Persisting, Run, Sent, Small, THREE, TWO, append, at, configuration, entries, granted,
+    heartbeat, matched, member, mismatch, pre_vote, sizes, vote,
 };
 
 /// Thesis 4.3: the joint configuration first, then the new one; the change is done when that is
@@ -312,6 +312,37 @@ pub fn a_removed_learner_is_told() {
     commit(&mut bench);
     bench.raft.change(&[Change::Remove(THREE)]).expect("the first one is done");
     is_told(&mut bench);
+}
+
+/// The grace period grows with the broadcast time, but is short for a member that has the news.
+pub fn a_removed_member_that_holds_its_removal_is_soon_let_go() {
+    let served = [false, true].map(|is_answering| {
+        let mut bench = crate::candidacy::slow_candidate();
+        bench.finish(0);
+        bench.persisting = Persisting::AtOnce;
+        bench.drive();
+        let sent = bench.answers(ONE, granted(bench.raft.term().0));
+        [ONE, THREE].iter().for_each(|peer| bench.accepts(&sent, *peer));
+        bench.raft.change(&[Change::Remove(THREE)]).expect("a leader changes its members");
+        for _joint_then_final in 0..2 {
+            let sent = bench.drive();
+            bench.accepts(&sent, ONE);
+            if is_answering {
+                bench.accepts(&sent, THREE);
+            }
+        }
+        let mut last = 0;
+        for beat in 0..12 * ELECTION_MAX.0 / HEARTBEAT.0 {
+            let sent = bench.beats();
+            bench.accepts(&sent, ONE);
+            if is_answering {
+                bench.accepts(&sent, THREE);
+            }
+            last = if sent.has_to(THREE) { beat } else { last };
+        }
+        last * HEARTBEAT.0 / ELECTION_MAX.0
+    });
+    assert_eq!(served, [9, 2]);
 }
 
 /// The leader gives up on a member that was removed while it was down, and wakes only for
