@@ -386,7 +386,9 @@ impl Run {
                     Route::Full(introduction) => introduction.to == *to,
                     Route::Client(_) => false,
                 };
-                self.lives_of(place).find(is_meant)
+                // A node that has left a dead epoch keeps no trace of its earlier incarnation.
+                let voted = raft.hard_state().vote.filter(|it| it.id == self.plan.ids[place]);
+                self.lives_of(place).chain(voted).find(is_meant)
             }
             Address::Node(_) | Address::Client(_) => None,
         };
