@@ -304,14 +304,18 @@ impl RetransmissionTimer {
     #[cfg_attr(target_pointer_width = "64", inline(always))]
     pub(crate) fn answered(&mut self, echo: u64, now: Ticks, timing: &Timing) {
         let Some((number, sent)) = self.timed else { return };
-        if echo < number {
+        // An earlier datagram has taken at least as long. Without that bound, premature timeouts
+        // can crowd every timed datagram out of a narrow link, and so never end.
+        let is_bound = || self.backoff > 0 && now.since(sent) > self.round_trip.patience();
+        if echo < number && !is_bound() {
             return;
         }
-        self.timed = None;
-        if echo > number {
-            return;
+        if echo >= number {
+            self.timed = None;
         }
-        self.round_trip.measured(now.since(sent).min(timing.longest_broadcast()));
+        if echo <= number {
+            self.round_trip.measured(now.since(sent).min(timing.longest_broadcast()));
+        }
     }
 
     /// The smoothed round trip, if one was measured.
@@ -344,4 +348,27 @@ pub(crate) struct Round {
     pub(crate) confirmed: PeerSet,
     /// The commit index when it started.
     pub(crate) index: Index,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_reply_to_an_earlier_datagram_raises_the_round_trip_only_after_a_timeout() {
+        let timing = Timing::from_heartbeat(Ticks(1000));
+        for (has_timed_out, at, expected) in [(false, 188, 8), (true, 124, 8), (true, 188, 18)] {
+            let mut timer = RetransmissionTimer::new();
+            timer.sent(1, Ticks(0));
+            timer.answered(1, Ticks(8), &timing);
+            timer.sent(3, Ticks(100));
+            if has_timed_out {
+                timer.back_off();
+            }
+            timer.answered(2, Ticks(at), &timing);
+            assert_eq!(timer.round_trip(), Some(Ticks(expected)));
+            timer.answered(3, Ticks(900), &timing);
+            assert!(timer.round_trip() > Some(Ticks(100)), "it is still being timed");
+        }
+    }
 }
