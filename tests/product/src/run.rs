@@ -62,6 +62,8 @@ pub(crate) struct Run {
     failovers: RefCell<Vec<Range<Duration>>>,
     /// Whether a new epoch is expected.
     may_lose_data: Cell<bool>,
+    /// The epoch of the last cluster that a founder has formed while it was cut off.
+    pub second_cluster: Cell<Option<Epoch>>,
     /// How often the operator has started a new cluster from a survivor or a backup.
     pub rebuilds: Cell<u32>,
     /// Opens the gateway of a node, if clients use one.
@@ -154,6 +156,7 @@ impl Run {
             healthy_since: Cell::new(Some(Duration::ZERO)),
             failovers: RefCell::default(),
             may_lose_data: Cell::new(false),
+            second_cluster: Cell::new(None),
             rebuilds: Cell::new(0),
             gateways: None,
             sim,

@@ -120,6 +120,7 @@ fn start_unheard(run: &Run, id: u32, epoch: Epoch) {
         run.sim.sleep(run.plan.election());
     }
     run.sim.until("the founder leads", is_leading);
+    run.second_cluster.set(run.sim.status(id).map(|it| it.epoch));
     run.sim.heal();
     let has_stopped =
         || matches!(run.sim.exit(id), Some(Exit::Failed(why)) if why.contains("second cluster"));

@@ -28,7 +28,10 @@ pub(crate) fn contend(run: &Run) {
             let delay = delay.min(Duration::from_secs(1));
             match driver.stand() {
                 LockStatus::Held(held) if !job.is_zero() => {
-                    claim(run, host, held);
+                    // A second cluster knows nothing of the first one's locks.
+                    if run.second_cluster.get().is_none_or(|it| client.epoch() != Some(it)) {
+                        claim(run, host, held);
+                    }
                     job = job.saturating_sub(delay);
                 }
                 LockStatus::Held(_) | LockStatus::Lost(_) => {
