@@ -24,7 +24,7 @@ fn members_that_keep_up() {
         ("together, with loss", load(2000, 40, LOSSY), [2221, 970, 250]),
         ("together, with much loss", load(500, 40, BAD), [802, 317, 350]),
         ("together, far away", load(2000, 40, FAR), [2530, 697, 12_874]),
-        ("together, shuffled", load(2000, 40, SHUFFLED), [3149, 938, 1360]),
+        ("together, shuffled", load(2000, 40, SHUFFLED), [2871, 883, 1312]),
         ("together, on a narrow path", load(2000, 40, NARROW), [3920, 1130, 1000]),
     ];
     keep_to_budgets(&cases, |load, seed| {
