@@ -214,7 +214,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// removal.
     fn leaving(&mut self) -> PeerSet {
         let mut leaving = PeerSet::EMPTY;
-        let leaves_at = self.now.plus(self.options.timing.election_max.times(2));
+        let leaves_at = self.now.plus(self.options.timing.election_max.times(GRACE));
         for (peer, link) in self.links.iter_mut().enumerate().filter(|(_, link)| !link.is_named) {
             if link.leaves_at == Ticks::NEVER {
                 link.leaves_at = leaves_at.plus(self.broadcast.times(4));
@@ -229,12 +229,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Stops replicating to removed members whose grace period has ended.
     pub(super) fn drop_removed_followers(&mut self) {
         let index = self.configuration.index;
-        let soon = self.now.plus(self.options.timing.election_max.times(2));
         for (peer, link) in self.links.iter_mut().enumerate().filter(|(_, link)| !link.is_named) {
             // One that holds its removal needs only the commit, however slow others have been. It
             // cannot ask to come back while it hears us.
             if self.role.progress(peer).is_some_and(|it| it.matched.min(self.commit) >= index) {
-                link.leaves_at = link.leaves_at.min(soon);
+                let grace = self.options.timing.election_max.times(GRACE);
+                link.leaves_at = link.leaves_at.min(self.now.plus(grace));
             }
             if link.leaves_at <= self.now {
                 self.followers.remove(peer);
@@ -334,3 +334,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 }
+
+/// How long a removed member keeps receiving entries on fast links, in election timeouts.
+const GRACE: u64 = 2;
