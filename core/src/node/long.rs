@@ -201,12 +201,15 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 
     /// Appends the parts that the window allows, without polling. A driver that holds several long
     /// commands calls it after each, so that they share one write.
+    ///
+    /// If the members have changed before the first part, it answers the command with `Busy`
+    /// instead. Returns whether it has done either.
     pub fn propose_parts(&mut self) -> bool {
         let Some(mut run) = self.long.run.take() else { return false };
         if self.raft.role() != RoleName::Leader || self.raft.term() != run.term {
             return false;
         }
-        // A new member may be too old for the command. The client's retry has it asked.
+        // A new member may be too old for the command. The client's retry checks again.
         if run.proposed == 0 && run.configuration != self.raft.configuration().index {
             count(&mut self.raft.counters_mut().busy);
             self.pending.defer((run.session, run.sequence));

@@ -297,7 +297,8 @@ impl RetransmissionTimer {
         }
     }
 
-    /// Handles a reply to datagram `echo`. Samples are capped at the longest broadcast time.
+    /// Handles a reply to datagram `echo`. Samples are capped at the longest broadcast time. After
+    /// a timeout, a late reply to an earlier datagram is a sample too, as a lower bound.
     ///
     /// Every datagram has its own number, so a retransmission is never mistaken for the original,
     /// and Karn's algorithm is not needed.
