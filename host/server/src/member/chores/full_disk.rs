@@ -47,13 +47,14 @@ impl FullDisk {
             self.statuses = Task::NONE;
             return;
         }
+        let voters = || contacts.others(node, |it| it.part == Part::Voter);
         if now >= self.ask_at && !self.statuses.is_running() {
             self.ask_at = now.plus(self.tolerance.times(PAUSE));
-            let voters = contacts.others(node, |it| it.part == Part::Voter);
-            let inquiries = self.inquiries.clone();
+            let (voters, inquiries) = (voters(), self.inquiries.clone());
             self.statuses = Task::new(async move { inquiries.statuses_of(&voters, BRIEFLY).await });
         }
         let Some(told) = self.statuses.poll() else { return };
+        let is_incomplete = told.len() < voters().len();
         let epoch = raft.hard_state().epoch;
         let mut others: Vec<&Status> = told.values().filter(|it| it.epoch == epoch).collect();
         others.sort_by_key(|it| raft.has_failed_to_succeed(it.member.id));
@@ -68,7 +69,7 @@ impl FullDisk {
             }
         } else if is_full && let Some(to) = able.find(|to| node.transfer(Some(*to)).is_ok()) {
             warn!("Node {id} hands leadership over to node {to}: its own disk is full");
-        } else if told.len() < contacts.others(node, |it| it.part == Part::Voter).len() {
+        } else if is_incomplete {
             // A missing answer may only be late, as after the restart of a sealed member.
             self.ask_at = self.ask_at.min(now.plus(Ticks(self.tolerance.0 / TIMEOUTS)));
         }
