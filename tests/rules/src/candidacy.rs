@@ -434,12 +434,22 @@ pub fn a_voter_with_a_slow_disk_waits_longer_for_the_winner() {
 }
 
 /// A candidate whose vote has been waiting for the disk for `SLOW_WRITE`.
-pub(crate) fn slow_candidate() -> Bench {
+fn slow_candidate() -> Bench {
     let mut bench = Bench::follower(&[1]);
     bench.persisting = Persisting::Submitted;
     bench.stand();
     bench.pass_unseen(SLOW_WRITE);
     bench
+}
+
+/// That candidate once it has won, and its first appends. Its disk is quick again.
+pub(crate) fn slowly_elected_leader() -> (Bench, Sent) {
+    let mut bench = slow_candidate();
+    bench.finish(0);
+    bench.persisting = Persisting::AtOnce;
+    bench.drive();
+    let sent = bench.answers(ONE, granted(bench.raft.term().0));
+    (bench, sent)
 }
 
 const SLOW_WRITE: Ticks = Ticks(2 * ELECTION_MAX.0);

@@ -7,11 +7,12 @@ use coracle::{
     RoleName, Ticks,
 };
 
+use crate::candidacy::slowly_elected_leader;
 use crate::harness::cluster::{Cluster, Told};
 use crate::harness::{
-    Bench, DATAGRAM_BYTES, ELECTION_MAX, ELECTION_MIN, FIVE, FOUR, HEARTBEAT, MEMBERS, ONE,
-    Persisting, Run, Sent, Small, THREE, TWO, append, at, configuration, entries, granted,
-    heartbeat, matched, member, mismatch, pre_vote, sizes, vote,
+    Bench, DATAGRAM_BYTES, ELECTION_MAX, ELECTION_MIN, FIVE, FOUR, HEARTBEAT, MEMBERS, ONE, Run,
+    Sent, Small, THREE, TWO, append, at, configuration, entries, heartbeat, matched, member,
+    mismatch, pre_vote, sizes, vote,
 };
 
 /// Thesis 4.3: the joint configuration first, then the new one; the change is done when that is
@@ -317,11 +318,7 @@ pub fn a_removed_learner_is_told() {
 /// The grace period grows with the broadcast time, but is short for a member that has the news.
 pub fn a_removed_member_that_holds_its_removal_is_soon_let_go() {
     let served = [false, true].map(|is_answering| {
-        let mut bench = crate::candidacy::slow_candidate();
-        bench.finish(0);
-        bench.persisting = Persisting::AtOnce;
-        bench.drive();
-        let sent = bench.answers(ONE, granted(bench.raft.term().0));
+        let (mut bench, sent) = slowly_elected_leader();
         [ONE, THREE].iter().for_each(|peer| bench.accepts(&sent, *peer));
         bench.raft.change(&[Change::Remove(THREE)]).expect("a leader changes its members");
         for _joint_then_final in 0..2 {

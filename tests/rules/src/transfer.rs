@@ -3,6 +3,7 @@
 use coracle::message::{Admin, Want};
 use coracle::{NodeId, ProposeError, RoleName, Term, Ticks, TransferError};
 
+use crate::candidacy::slowly_elected_leader;
 use crate::harness::cluster::{Cluster, Told};
 use crate::harness::{
     Bench, ELECTION_MAX, ELECTION_MIN, FOUR, HEARTBEAT, ONE, Persisting, Small, THREE, TWO, at,
@@ -290,12 +291,7 @@ pub fn a_transfer_that_is_asked_for_again_is_done_once() {
 /// The successor is silent while it stores its vote. A leader that took commands again meanwhile
 /// would make it lose.
 pub fn a_leader_with_a_slow_disk_gives_its_successor_time_to_store_its_vote() {
-    let mut bench = crate::candidacy::slow_candidate();
-    bench.finish(0);
-    bench.persisting = Persisting::AtOnce;
-    bench.drive();
-    let term = bench.raft.term().0;
-    let sent = bench.answers(ONE, granted(term));
+    let (mut bench, sent) = slowly_elected_leader();
     let answer = |bench: &mut Bench, sent, peers: &[NodeId]| {
         peers.iter().for_each(|peer| bench.accepts(&sent, *peer));
         bench.drive();
@@ -317,14 +313,8 @@ pub fn a_leader_with_a_slow_disk_gives_its_successor_time_to_store_its_vote() {
 pub fn a_leader_whose_last_write_was_slow_waits_longer_for_its_successor_to_catch_up() {
     let cases = [(false, false), (false, true), (true, false), (true, true)];
     let waits = cases.map(|(was_slow, is_slow)| {
-        let (mut bench, mut sent) = Bench::new_leader(&[1]);
-        if was_slow {
-            bench = crate::candidacy::slow_candidate();
-            bench.finish(0);
-            bench.persisting = Persisting::AtOnce;
-            bench.drive();
-            sent = bench.answers(ONE, granted(bench.raft.term().0));
-        }
+        let (mut bench, mut sent) =
+            if was_slow { slowly_elected_leader() } else { Bench::new_leader(&[1]) };
         for beat in 0..8 {
             [ONE, THREE].iter().for_each(|peer| bench.accepts(&sent, *peer));
             bench.drive();
