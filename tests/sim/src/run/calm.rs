@@ -32,6 +32,8 @@ pub(super) struct Calm {
     /// When a node last knew of a leader, and how often the wait for a new one was extended.
     followed_at: Micros,
     waits: u32,
+    /// When the node whose disk hangs last led.
+    hung_led_at: Option<Micros>,
     /// When a node last heard a member at an address that it has left.
     misled_at: Micros,
     /// Whether the election has had more time after a split vote.
@@ -154,6 +156,9 @@ impl Run {
     /// Notes whether this node knows of a leader, or competes with another candidate.
     pub(super) fn note_following(&mut self, node: usize) {
         let (Some(calm), Some(peer)) = (&mut self.calm, &self.hosts[node].peer) else { return };
+        if self.hung == Some(node) && peer.raft().role() == RoleName::Leader {
+            calm.hung_led_at = Some(self.queue.now());
+        }
         if peer.raft().leader().is_some() {
             calm.followed_at = self.queue.now();
         } else if peer.raft().role() == RoleName::Candidate {
@@ -234,9 +239,13 @@ impl Run {
     /// snapshot, or for the handover of a leader that expects slow writes, since its election was slow.
     pub(super) fn on_load_ends(&mut self) -> Verdict {
         let is_stuck = self.hung.is_some() && self.committed() <= self.committed_before;
-        let was_slow = self.plan.has_slow_disks()
-            || self.plan.slowness.longest > Micros(0)
+        let is_patient = self.plan.slowness.longest > Micros(0)
             || self.hung.is_some_and(|it| self.hosts[it].has_hung);
+        let led_at = self.calm.and_then(|it| it.hung_led_at);
+        let has_just_led = led_at.is_some_and(|it| {
+            self.queue.now().since(it) < self.plan.pace().times(NEXT_LEADER_WITHIN)
+        });
+        let was_slow = self.plan.has_slow_disks() || is_patient && has_just_led;
         let may_wait = is_stuck && (self.has_transfer_advanced() || was_slow);
         if let Some(calm) = self.calm.as_mut().filter(|it| may_wait && it.loads < MOST_WAITS) {
             calm.loads += 1;
