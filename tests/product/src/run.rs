@@ -415,10 +415,12 @@ impl Run {
     }
 
     /// Records that the leader may change now. Heartbeats that an earlier storm has delayed postpone
-    /// the election.
+    /// the election. Several failovers share that wait.
     fn expect_failover(&self) {
-        let now = self.sim.now();
-        self.failovers.borrow_mut().push(now..self.sim.last_arrival().max(now) + self.failover());
+        let mut failovers = self.failovers.borrow_mut();
+        let excused = failovers.last().map_or(Duration::ZERO, |it| it.end - self.failover());
+        let start = self.sim.now().max(excused);
+        failovers.push(start..self.sim.last_arrival().max(start) + self.failover());
     }
 
     /// For how long the cluster has certainly served since `from`, without interruption but for failovers.
