@@ -270,8 +270,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Called when the follower accepts its first chunks. Starts a wait if it is owed one and has
-    /// not had one recently.
+    /// Called when the follower accepts its first chunks, of this snapshot or a replaced one. Starts
+    /// a wait if it is owed one and has not had one recently.
     pub(super) fn wait_for(&mut self, peer: usize, chunks: &ChunkProgress) {
         let (now, span) = (self.now, self.sending_span(peer, chunks));
         let Some(progress) = self.role.progress_mut(peer) else { return };

@@ -227,6 +227,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         let CatchUp::Sending(chunks) = &mut progress.catch_up else { return self.count_stale() };
         if chunks.name.last.index != reply.last {
+            // If snapshots follow each other within a round trip, only such replies show progress.
+            let has_begun = matches!(reply.outcome, ChunkOutcome::Taken { upto: 1.., .. });
+            if has_begun && !chunks.has_begun() && now >= progress.wait.again_from {
+                let chunks = *chunks;
+                if !progress.is_wait_owed {
+                    self.owe_wait(peer);
+                }
+                self.wait_for(peer, &chunks);
+            }
             return self.count_stale();
         }
         match reply.outcome {

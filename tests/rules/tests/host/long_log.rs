@@ -174,6 +174,29 @@ fn a_leader_with_a_full_log_stays_while_its_snapshot_makes_progress() {
     }
 }
 
+/// Otherwise a log that turns over within a round trip would restart the transfer forever.
+#[test]
+fn a_follower_that_began_a_replaced_snapshot_is_awaited() {
+    for (upto, is_awaited) in [(1, true), (0, false)] {
+        let mut leader = far_ahead();
+        let (number, _) = come_back(&mut leader).chunks_to(THREE).next().unwrap();
+        let end = snapshot_end(&leader);
+        assert_eq!(drop_beyond(&mut leader, end), Ok((NEARLY_FULL, 1)));
+
+        for _ in 0..2 {
+            leader.hears(THREE, chunk_taken(2, number, end, upto, 0));
+        }
+        let counters = *leader.node.raft().counters();
+        assert_eq!(counters.transfers_cut_short, u32::from(is_awaited));
+        assert_eq!(counters.transfers_awaited, u32::from(is_awaited));
+        let end = snapshot_end(&leader);
+        assert_eq!(
+            drop_beyond(&mut leader, end).err(),
+            is_awaited.then_some(ProposeError::LogFull)
+        );
+    }
+}
+
 /// It is silent while it installs the snapshot.
 #[test]
 fn a_silent_follower_whose_transfer_was_cut_short_is_awaited_only_if_it_has_every_chunk() {
