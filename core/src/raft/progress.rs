@@ -306,8 +306,13 @@ impl RetransmissionTimer {
     pub(crate) fn answered(&mut self, echo: u64, now: Ticks, timing: &Timing) {
         let Some((number, sent)) = self.timed else { return };
         // An earlier datagram has taken at least as long. Without that bound, premature timeouts
-        // can crowd every timed datagram out of a narrow link, and so never end.
-        let is_bound = || self.backoff > 0 && now.since(sent) > self.round_trip.patience();
+        // can crowd every timed datagram out of a narrow link, and so never end. As the first
+        // sample it would be far too low.
+        let is_bound = || {
+            self.backoff > 0
+                && self.round_trip.smoothed().is_some()
+                && now.since(sent) > self.round_trip.patience()
+        };
         if echo < number && !is_bound() {
             return;
         }
@@ -371,5 +376,17 @@ mod tests {
             timer.answered(3, Ticks(900), &timing);
             assert!(timer.round_trip() > Some(Ticks(100)), "it is still being timed");
         }
+    }
+
+    #[test]
+    fn a_lower_bound_is_never_the_first_sample() {
+        let timing = Timing::from_heartbeat(Ticks(1000));
+        let mut timer = RetransmissionTimer::new();
+        timer.sent(2, Ticks(100));
+        timer.back_off();
+        timer.answered(1, Ticks(110), &timing);
+        assert_eq!(timer.round_trip(), None);
+        timer.answered(2, Ticks(900), &timing);
+        assert_eq!(timer.round_trip(), Some(Ticks(800)));
     }
 }
