@@ -26,7 +26,8 @@ pub(crate) struct Medium {
     /// multiples of the stall timeout.
     asked_at: Ticks,
     pause: u8,
-    /// Whether the pending write, and the last completed one, outlasted a heartbeat interval.
+    /// Whether the pending write, and the last completed one, were seen pending at a heartbeat that
+    /// found no progress. A quick write rarely is, and then only makes the leader more patient.
     is_late: bool,
     was_late: bool,
 }
