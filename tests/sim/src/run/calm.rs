@@ -236,16 +236,19 @@ impl Run {
     }
 
     /// Ends the steady load. Beside a hung disk, its first commit may have to wait for a member's
-    /// snapshot, or for the handover of a leader that expects slow writes, since its election was slow.
+    /// snapshot, for a server that catches up over a slow link, or for the handover of a leader that
+    /// expects slow writes, since its election was slow.
     pub(super) fn on_load_ends(&mut self) -> Verdict {
         let is_stuck = self.hung.is_some() && self.committed() <= self.committed_before;
-        let is_patient = self.plan.slowness.longest > Micros(0)
-            || self.hung.is_some_and(|it| self.hosts[it].has_hung);
+        let has_slow_links = self.plan.slowness.longest > Micros(0);
+        let is_patient = has_slow_links || self.hung.is_some_and(|it| self.hosts[it].has_hung);
         let led_at = self.calm.and_then(|it| it.hung_led_at);
         let has_just_led = led_at.is_some_and(|it| {
             self.queue.now().since(it) < self.plan.pace().times(NEXT_LEADER_WITHIN)
         });
-        let was_slow = self.plan.has_slow_disks() || is_patient && has_just_led;
+        let was_slow = self.plan.has_slow_disks()
+            || is_patient && has_just_led
+            || has_slow_links && self.is_server_catching_up();
         let may_wait = is_stuck && (self.has_transfer_advanced() || was_slow);
         if let Some(calm) = self.calm.as_mut().filter(|it| may_wait && it.loads < MOST_WAITS) {
             calm.loads += 1;
@@ -256,6 +259,15 @@ impl Run {
         // In a small log the load takes every free slot, so clients have waited until now.
         self.queue.put_in(self.plan.pace().times(REST), Event::Silence);
         self.load_is_borne()
+    }
+
+    /// Whether a server with a working disk holds some of the leader's uncommitted entries, but not all.
+    fn is_server_catching_up(&self) -> bool {
+        let raft = |node: usize| self.hosts[node].peer.as_ref().map(|peer| peer.raft());
+        let Some(leader) = self.leader().and_then(raft) else { return false };
+        let uncommitted = leader.commit().next()..leader.last().index;
+        let working = (0..self.hosts.len()).filter(|it| self.hung != Some(*it)).filter_map(raft);
+        working.filter(|it| !it.is_witness()).any(|it| uncommitted.contains(&it.last().index))
     }
 
     /// Silences the clients, unless one may still be served. On slow links a client tries one
