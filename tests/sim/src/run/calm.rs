@@ -377,6 +377,9 @@ impl Run {
         for (node, host) in self.hosts.iter().enumerate() {
             let status = host.peer.as_ref().map(|peer| peer.raft().status());
             self.note(|| format!("n{node} ends as {status:?}"));
+            for peer in host.peer.iter().flat_map(|peer| peer.raft().peers()) {
+                self.note(|| format!("n{node} knows {peer:?}"));
+            }
         }
     }
 
