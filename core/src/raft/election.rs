@@ -84,7 +84,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             let is_first = request.last > last || request.last == last && link.id < id;
             campaign.round.has_rival |= granted && is_first;
         }
-        self.owe(peer, Owed::PreVote(Granted { asked: request.term, granted }));
+        // A replaced incarnation sends its pre-vote and its hello together, and needs the challenge.
+        let is_challenged =
+            |link: &Link| matches!(link.reply, Some(Owed::Question { to, .. }) if to.0 != 0);
+        if !self.links.get(peer).is_some_and(is_challenged) {
+            self.owe(peer, Owed::PreVote(Granted { asked: request.term, granted }));
+        }
     }
 
     /// Handles a vote request of our term or an earlier one, and queues the reply. The caller has

@@ -8,7 +8,7 @@ use coracle::{
 use coracle_rules::harness::cluster::{Board, Medium, PENDING, SESSIONS, Sum};
 use coracle_rules::harness::{
     Bench, DATAGRAM_BYTES, ELECTION_MAX, ELECTION_MIN, FIVE, FOUR, HEARTBEAT, MEMBERS, ONE, Sent,
-    Small, THREE, TWO, at, heartbeat, member, options, sizes, voters,
+    Small, THREE, TWO, at, heartbeat, member, options, pre_vote, sizes, voters,
 };
 
 type Happens = fn(&mut Bench);
@@ -163,10 +163,14 @@ fn without_three() -> Bench {
     bench
 }
 
-fn says_hello(bench: &mut Bench, from: MemberId) -> Sent {
+fn hello() -> Message<'static> {
     let ids = Bench::blank(3).drive().hello_to(ONE).expect("a hello").ids;
     let (sizes, padding) = (sizes(DATAGRAM_BYTES), [0; HELLO_PADDING]);
-    bench.answers_outside(from, Message::Hello(Hello { nonce: Nonce(77), ids, sizes, padding }))
+    Message::Hello(Hello { nonce: Nonce(77), ids, sizes, padding })
+}
+
+fn says_hello(bench: &mut Bench, from: MemberId) -> Sent {
+    bench.answers_outside(from, hello())
 }
 
 /// It could not add it now, and another one may lead soon.
@@ -191,6 +195,18 @@ fn a_leader_asks_a_new_life_back_only_when_it_can_take_it_in() {
         assert_eq!(sent.hello_to(THREE).is_some(), is_asked, "{case}");
         assert_eq!(sent.hello_reply_to(THREE).is_some(), !is_asked, "{case}");
     }
+}
+
+/// Each lost challenge would double the wait for the next.
+#[test]
+fn a_pre_vote_does_not_displace_the_challenge_to_its_sender() {
+    let (mut bench, replaced) = (without_three(), life(THREE, 1));
+    let (epoch, request) = (bench.epoch, pre_vote(9, at(1, 1)));
+    assert!(bench.hears_from(replaced, epoch, request));
+    assert_eq!(bench.drive().messages().count(), 1, "a refusal");
+    assert!(bench.hears_outside(replaced, hello()));
+    assert!(bench.hears_from(replaced, epoch, request));
+    assert!(bench.drive().hello_to(THREE).is_some());
 }
 
 #[test]
