@@ -207,12 +207,13 @@ impl Run {
         waits
     }
 
-    /// Postpones the final check if jitter has just deposed the leader. It can where the gap between
-    /// two replies reaches an election timeout.
+    /// Postpones the final check if a leader whose disk hangs is just handing over, or if jitter has
+    /// deposed the leader. It can where the gap between two replies reaches an election timeout.
     pub(super) fn waits_for_last_leader(&mut self) -> bool {
         let (timing, tick) = (self.plan.timing, self.plan.tick.0);
         let gap = timing.heartbeat.0 * tick + 2 * self.network.weather.jitter.0;
-        gap >= timing.election_min.0 * tick && self.waits_for_next_leader(Event::AgreementDue)
+        let may_have_ended = gap >= timing.election_min.0 * tick || self.has_hung_node_just_led();
+        may_have_ended && self.waits_for_next_leader(Event::AgreementDue)
     }
 
     /// Whether the election gets one more try. Yielding makes split votes rare on slow links, but
@@ -242,12 +243,8 @@ impl Run {
         let is_stuck = self.hung.is_some() && self.committed() <= self.committed_before;
         let has_slow_links = self.plan.slowness.longest > Micros(0);
         let is_patient = has_slow_links || self.hung.is_some_and(|it| self.hosts[it].has_hung);
-        let led_at = self.calm.and_then(|it| it.hung_led_at);
-        let has_just_led = led_at.is_some_and(|it| {
-            self.queue.now().since(it) < self.plan.pace().times(NEXT_LEADER_WITHIN)
-        });
         let was_slow = self.plan.has_slow_disks()
-            || is_patient && has_just_led
+            || is_patient && self.has_hung_node_just_led()
             || has_slow_links && self.is_server_catching_up();
         let may_wait = is_stuck && (self.has_transfer_advanced() || was_slow);
         if let Some(calm) = self.calm.as_mut().filter(|it| may_wait && it.loads < MOST_WAITS) {
@@ -259,6 +256,11 @@ impl Run {
         // In a small log the load takes every free slot, so clients have waited until now.
         self.queue.put_in(self.plan.pace().times(REST), Event::Silence);
         self.load_is_borne()
+    }
+
+    fn has_hung_node_just_led(&self) -> bool {
+        let span = self.plan.pace().times(NEXT_LEADER_WITHIN);
+        self.calm.and_then(|it| it.hung_led_at).is_some_and(|it| self.queue.now().since(it) < span)
     }
 
     /// Whether a server with a working disk holds some of the leader's uncommitted entries, but not all.

@@ -125,16 +125,20 @@ impl Run {
                 .filter(is_there)
                 .any(|it| it.part == Part::Recruit && may_vote(it, members))
         });
-        // Commands wait for a transfer only for a bounded time, which a saturated link can exceed,
-        // or a client whose commands are larger than the log.
+        ensure(12, !(is_late && waits) || self.may_outrun_snapshots(), || {
+            "a recruit gets no vote under steady load".to_owned()
+        })
+    }
+
+    /// Commands wait for a transfer only for a bounded time, which a saturated link can exceed, or a
+    /// client whose commands are larger than the log.
+    pub(super) fn may_outrun_snapshots(&self) -> bool {
+        let leader = self.leader().and_then(|leader| self.hosts[leader].peer.as_ref());
         let before = self.calm.map_or(0, |calm| calm.chunks_squeezed);
         let is_saturated = self.network.counts.chunks_squeezed > before;
         let has_waited = leader.is_some_and(|it| it.raft().counters().transfers_awaited > 0);
         let is_flooded = self.plan.logs.iter().any(|log| log.bytes < self.plan.long_bytes);
-        let is_too_slow = (is_saturated || is_flooded) && has_waited;
-        ensure(12, !(is_late && waits) || is_too_slow, || {
-            "a recruit gets no vote under steady load".to_owned()
-        })
+        (is_saturated || is_flooded) && has_waited
     }
 
     pub(super) fn committed(&self) -> Index {

@@ -17,6 +17,8 @@ pub(super) enum Step {
     Waiting(u32),
     /// The founders run again, and are added as their hosts would request.
     Rejoining(u32),
+    /// The same, while the clients' commands outrun their snapshots.
+    Outrun(u32),
 }
 
 impl Step {
@@ -54,16 +56,21 @@ impl Run {
                 }
                 Step::Rejoining(60)
             }
-            Step::Rejoining(_) if self.is_grown() => {
+            Step::Rejoining(_) | Step::Outrun(_) if self.is_grown() => {
                 self.await_recovery();
                 return Ok(());
             }
-            Step::Rejoining(left) => {
+            Step::Rejoining(0) if self.may_outrun_snapshots() => Step::Outrun(240),
+            Step::Rejoining(left) | Step::Outrun(left) => {
                 ensure(12, left > 0, || {
                     "founders without their disks do not join again".to_owned()
                 })?;
                 self.grow()?;
-                Step::Rejoining(left - 1)
+                if let Step::Outrun(_) = step {
+                    Step::Outrun(left - 1)
+                } else {
+                    Step::Rejoining(left - 1)
+                }
             }
             Step::Waiting(left) => {
                 ensure(12, left > 0, || "nobody leads without the founders".to_owned())?;
