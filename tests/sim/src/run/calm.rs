@@ -178,6 +178,26 @@ impl Run {
         self.waits_for_next_leader(check())
             || self.retries_split_vote(check())
             || self.waits_for_new_address(check())
+            || self.waits_for_patient_candidate(check())
+    }
+
+    /// Whether a campaign from the fault phases still waits for a voter whose disk hangs. A candidate
+    /// whose own vote was slow allows that voter three broadcast times, each of up to eight timeouts.
+    fn waits_for_patient_candidate(&mut self, then: Event) -> bool {
+        let Some(calm) = self.calm.filter(|_| self.hung.is_some()) else { return false };
+        let slow = self
+            .hosts
+            .iter()
+            .enumerate()
+            .filter(|(node, it)| it.has_hung && self.hung != Some(*node));
+        let mut slow = slow.filter_map(|(_, host)| Some(host.peer.as_ref()?.raft()));
+        let is_waiting = slow.any(|it| it.role() == RoleName::Candidate && it.term() <= calm.term);
+        let due = calm.began.plus(self.plan.election().times(3 * 8)).plus(self.election_time());
+        let waits = is_waiting && self.leader().is_none() && self.queue.now() < due;
+        if waits {
+            self.queue.put_at(due, then);
+        }
+        waits
     }
 
     /// Whether the election gets its full time again, counted from the last datagram that came from a
