@@ -27,6 +27,8 @@ pub(super) struct Calm {
     transferred: u64,
     /// How often the steady load was prolonged.
     loads: u32,
+    /// How far the servers that catch up had come by then.
+    caught_up: u64,
     /// The chunks that links had dropped when the faults stopped.
     pub(super) chunks_squeezed: u64,
     /// When a node last knew of a leader, and how often the wait for a new one was extended.
@@ -263,11 +265,12 @@ impl Run {
         let is_stuck = self.hung.is_some() && self.committed() <= self.committed_before;
         let has_slow_links = self.plan.slowness.longest > Micros(0);
         let is_patient = has_slow_links || self.hung.is_some_and(|it| self.hosts[it].has_hung);
-        let was_slow = self.plan.has_slow_disks()
-            || is_patient && self.has_hung_node_just_led()
-            || has_slow_links && self.is_server_catching_up();
-        let may_wait = is_stuck && (self.has_transfer_advanced() || was_slow);
-        if let Some(calm) = self.calm.as_mut().filter(|it| may_wait && it.loads < MOST_WAITS) {
+        let was_slow = self.plan.has_slow_disks() || is_patient && self.has_hung_node_just_led();
+        // A link that reorders may let only one append per round trip take effect.
+        let is_catching_up = has_slow_links && self.has_lagging_server_advanced();
+        let may_wait = is_stuck && (self.has_transfer_advanced() || was_slow || is_catching_up);
+        let most = if is_catching_up { MOST_LOOKS } else { MOST_WAITS };
+        if let Some(calm) = self.calm.as_mut().filter(|it| may_wait && it.loads < most) {
             calm.loads += 1;
             self.expect_silence();
             return Ok(());
@@ -283,13 +286,16 @@ impl Run {
         self.calm.and_then(|it| it.hung_led_at).is_some_and(|it| self.queue.now().since(it) < span)
     }
 
-    /// Whether a server with a working disk holds some of the leader's uncommitted entries, but not all.
-    fn is_server_catching_up(&self) -> bool {
+    /// Whether a server that lacks some of the leader's uncommitted entries has stored more of them
+    /// since the last call.
+    fn has_lagging_server_advanced(&mut self) -> bool {
         let raft = |node: usize| self.hosts[node].peer.as_ref().map(|peer| peer.raft());
         let Some(leader) = self.leader().and_then(raft) else { return false };
         let uncommitted = leader.commit().next()..leader.last().index;
         let working = (0..self.hosts.len()).filter(|it| self.hung != Some(*it)).filter_map(raft);
-        working.filter(|it| !it.is_witness()).any(|it| uncommitted.contains(&it.last().index))
+        let ends = working.filter(|it| !it.is_witness()).map(|it| it.last().index);
+        let total = ends.filter(|it| uncommitted.contains(it)).map(|it| it.0).sum();
+        self.calm.as_mut().is_some_and(|calm| mem::replace(&mut calm.caught_up, total) < total)
     }
 
     /// Silences the clients, unless one may still be served. On slow links a client tries one
