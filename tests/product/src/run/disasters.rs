@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use coracle::{Condition, Status};
+use coracle::{Condition, RoleName, Status};
 
 use super::counters::Counters;
 use super::storm::Severity;
@@ -51,11 +51,17 @@ fn recover_running(run: &Run) -> u64 {
     let lost: Vec<u32> = run.voters().into_iter().filter(|id| !left.contains(id)).collect();
     lost.iter().for_each(|id| run.sim.crash(*id));
     run.sim.heal();
+    let last_arrival = run.sim.last_arrival();
     // With `--on-halt reset`, survivors drop their data as soon as the others are back.
     if !run.plan.spec.resets && run.permille(600) {
         lost.iter().for_each(|id| run.sim.start(*id));
     }
     run.sim.sleep(run.plan.bound());
+    // Delayed replies of the lost voters keep a leader in office, and it refuses a recovery.
+    let leads = |id: &u32| run.sim.status(*id).is_some_and(|it| it.role == RoleName::Leader);
+    if left.iter().any(leads) {
+        run.sim.sleep((last_arrival + run.plan.bound()).saturating_sub(run.sim.now()));
+    }
     let statuses = left.iter().filter_map(|id| run.sim.status(*id));
     let survivor = best(statuses.filter(|it| it.condition != Condition::Blank));
     let survivor =
