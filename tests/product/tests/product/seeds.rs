@@ -95,12 +95,12 @@ fn seeds_that_have_found_faults_in_all_dimensions_keep_every_promise() {
         28_102_101_970,
         28_102_308_790,
         28_102_403_701,
-        28_104_008_271,
         28_102_603_235,
         28_102_800_061,
         28_102_904_044,
         28_102_909_157,
         28_103_401_124,
+        28_104_008_271,
     ] {
         let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
         assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");

@@ -17,9 +17,10 @@ pub(super) enum Step {
     Waiting(u32),
     /// The founders run again, and are added as their hosts would request.
     Rejoining(u32),
-    /// The same, while the clients' commands outrun their snapshots.
-    Outrun(u32),
 }
+
+/// The further attempts to rejoin that founders get while the clients' commands outrun their snapshots.
+const WHILE_OUTRUN: u32 = 240;
 
 impl Step {
     pub(super) const FIRST: Self = Self::Growing(30);
@@ -54,23 +55,19 @@ impl Run {
                     let life = self.hosts[node].life;
                     self.queue.put_in(Micros(0), Event::Start { node, life });
                 }
-                Step::Rejoining(60)
+                Step::Rejoining(60 + WHILE_OUTRUN)
             }
-            Step::Rejoining(_) | Step::Outrun(_) if self.is_grown() => {
+            Step::Rejoining(_) if self.is_grown() => {
                 self.await_recovery();
                 return Ok(());
             }
-            Step::Rejoining(0) if self.may_outrun_snapshots() => Step::Outrun(240),
-            Step::Rejoining(left) | Step::Outrun(left) => {
-                ensure(12, left > 0, || {
+            Step::Rejoining(left) => {
+                let has_time = left > 0 && (left != WHILE_OUTRUN || self.may_outrun_snapshots());
+                ensure(12, has_time, || {
                     "founders without their disks do not join again".to_owned()
                 })?;
                 self.grow()?;
-                if let Step::Outrun(_) = step {
-                    Step::Outrun(left - 1)
-                } else {
-                    Step::Rejoining(left - 1)
-                }
+                Step::Rejoining(left - 1)
             }
             Step::Waiting(left) => {
                 ensure(12, left > 0, || "nobody leads without the founders".to_owned())?;

@@ -1,4 +1,4 @@
-//! The regression seeds pass.
+//! Errors in the list of regression seeds. The gate replays the list itself.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -6,13 +6,6 @@ use std::process::{Command, Output};
 fn play(path: &Path) -> Output {
     let program = env!("CARGO_BIN_EXE_coracle-sim");
     Command::new(program).arg("--corpus").arg(path).output().expect("the simulator")
-}
-
-#[test]
-fn what_once_failed_holds() {
-    let played = play(&Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus"));
-    let said = String::from_utf8_lossy(&played.stderr);
-    assert!(played.status.success(), "{said}");
 }
 
 #[test]
