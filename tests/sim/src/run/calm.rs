@@ -29,6 +29,8 @@ pub(super) struct Calm {
     loads: u32,
     /// How far the servers that catch up had come by then.
     caught_up: u64,
+    /// How far the overdue recruits lagged by then.
+    recruit_lag: Option<u64>,
     /// The chunks that links had dropped when the faults stopped.
     pub(super) chunks_squeezed: u64,
     /// When a node last knew of a leader, and how often the wait for a new one was extended.
@@ -260,7 +262,8 @@ impl Run {
 
     /// Ends the steady load. Beside a hung disk, its first commit may have to wait for a member's
     /// snapshot, for a server that catches up over a slow link, or for the handover of a leader that
-    /// expects slow writes, since its election was slow.
+    /// expects slow writes, since its election was slow. A recruit that gains on the leader over a
+    /// slow link also keeps the load going, and must still get its vote under it.
     pub(super) fn on_load_ends(&mut self) -> Verdict {
         let is_stuck = self.hung.is_some() && self.committed() <= self.committed_before;
         let has_slow_links = self.plan.slowness.longest > Micros(0);
@@ -268,8 +271,10 @@ impl Run {
         let was_slow = self.plan.has_slow_disks() || is_patient && self.has_hung_node_just_led();
         // A link that reorders may let only one append per round trip take effect.
         let is_catching_up = has_slow_links && self.has_lagging_server_advanced();
-        let may_wait = is_stuck && (self.has_transfer_advanced() || was_slow || is_catching_up);
-        let most = if is_catching_up { MOST_LOOKS } else { MOST_WAITS };
+        let is_gaining = has_slow_links && self.has_recruit_gained();
+        let may_wait =
+            is_stuck && (self.has_transfer_advanced() || was_slow || is_catching_up) || is_gaining;
+        let most = if is_catching_up || is_gaining { MOST_LOOKS } else { MOST_WAITS };
         if let Some(calm) = self.calm.as_mut().filter(|it| may_wait && it.loads < most) {
             calm.loads += 1;
             self.expect_silence();
@@ -279,6 +284,13 @@ impl Run {
         // In a small log the load takes every free slot, so clients have waited until now.
         self.queue.put_in(self.plan.pace().times(REST), Event::Silence);
         self.load_is_borne()
+    }
+
+    /// Whether overdue recruits lag by less than at the last call, or were not overdue then.
+    fn has_recruit_gained(&mut self) -> bool {
+        let lag = self.overdue_lag().filter(|_| !self.may_outrun_snapshots());
+        let before = self.calm.as_mut().and_then(|calm| mem::replace(&mut calm.recruit_lag, lag));
+        lag.is_some_and(|lag| before.is_none_or(|before| lag < before))
     }
 
     fn has_hung_node_just_led(&self) -> bool {

@@ -110,24 +110,31 @@ impl Run {
         ensure(12, self.hung.is_none() || committed > self.committed_before, || {
             format!("nothing was committed behind {committed}, though most disks are well")
         })?;
+        ensure(12, self.overdue_lag().is_none() || self.may_outrun_snapshots(), || {
+            "a recruit gets no vote under steady load".to_owned()
+        })
+    }
+
+    /// How many entries the recruits lack, if any has waited too long for its vote.
+    pub(super) fn overdue_lag(&self) -> Option<u64> {
         // If the pace is a round trip, joining and a snapshot each take several.
         let patience =
             self.plan.pace().times(if self.plan.slowness.longest > Micros(0) { 15 } else { 5 });
-        let is_late = self.recruited.is_some_and(|at| self.queue.now().since(at) > patience);
-        let leader = self.leader().and_then(|leader| self.hosts[leader].peer.as_ref());
-        let waits = leader.is_some_and(|leader| {
-            let members = &leader.raft().configuration().members;
-            // A node that is bound to another first start never follows.
-            let is_there =
-                |it: &&Member| self.is_alive(it.member, leader.raft().hard_state().epoch);
-            members
-                .iter()
-                .filter(is_there)
-                .any(|it| it.part == Part::Recruit && may_vote(it, members))
+        self.recruited.filter(|at| self.queue.now().since(*at) > patience)?;
+        let leader = self.hosts[self.leader()?].peer.as_ref()?.raft();
+        let members = &leader.configuration().members;
+        // A node that is bound to another first start never follows.
+        let waiting = members.iter().filter(|it| {
+            it.part == Part::Recruit
+                && may_vote(it, members)
+                && self.is_alive(it.member, leader.hard_state().epoch)
         });
-        ensure(12, !(is_late && waits) || self.may_outrun_snapshots(), || {
-            "a recruit gets no vote under steady load".to_owned()
-        })
+        let lag = |recruit: &Member| {
+            let mut all = self.hosts.iter().filter_map(|host| Some(host.peer.as_ref()?.raft()));
+            let stored = all.find(|it| it.member() == recruit.member).map(|it| it.last().index);
+            leader.last().index.0.saturating_sub(stored.unwrap_or_default().0)
+        };
+        waiting.map(lag).reduce(u64::saturating_add)
     }
 
     /// Commands wait for a transfer only for a bounded time, which a saturated link can exceed, or a
