@@ -384,7 +384,7 @@ impl Run {
     /// Whether some node lags behind its leader but has received entries or snapshot chunks since
     /// the last check. A link that reorders every burst lets only a datagram or two of each take
     /// effect. Also, state machines still request entries after clients stop, and one may have just
-    /// committed.
+    /// committed. And a node that found all member slots taken must wait for other replacements.
     pub(super) fn is_coming_on(&mut self) -> bool {
         let Some(peer) = self.leader().and_then(|leader| self.hosts[leader].peer.as_ref()) else {
             return false;
@@ -397,7 +397,10 @@ impl Run {
             let is_member = members.iter().any(|member| member.member == raft.member());
             is_member && raft.hard_state().epoch == epoch && !raft.is_witness()
         });
-        let (mut taken, mut is_behind) = (0, false);
+        let was_crowded = peer.raft().status().crowding.is_some_and(|it| it.times > 0);
+        let mut all = self.hosts.iter().filter_map(|host| Some(host.peer.as_ref()?.raft()));
+        let is_one_out = all.any(|raft| members.iter().all(|it| it.member != raft.member()));
+        let (mut taken, mut is_behind) = (0, was_crowded && is_one_out);
         for peer in ours {
             let raft = peer.raft();
             taken += raft.applied().0 + raft.last().index.0;
