@@ -217,6 +217,10 @@ impl Run {
             self.counts.add("configurations taken back", 1);
             self.counts.add("configurations taken back, joint ones", u64::from(before.1));
         }
+        self.note(|| {
+            let raft = self.hosts[node].peer.as_ref().map(|peer| peer.raft());
+            format!("n{node} goes by {:?}", raft.map(|it| it.configuration()))
+        });
     }
 
     /// Invariant 10: at most one of a leader's configurations is uncommitted, and its majorities
