@@ -81,18 +81,22 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// it again. So this is true only once it holds everything that its leader has reported as
     /// committed, including an entry of that leader's term; before that, the leader itself may not
     /// know the latest commit index. A restarted incarnation may still be added if another
-    /// incarnation of its node is a member, or if it has asked to join.
+    /// incarnation of its node is a member, or if it has asked to join. It always may if that
+    /// member has its own address, as after a start from a wrong directory.
     #[must_use]
     pub fn is_removed(&self) -> bool {
         let is_settled = self.configuration.index <= self.commit && !self.quorums.is_joint;
         let is_named = self.listing().is_some();
-        let mut ids = self.configuration.members.iter().map(|member| member.member.id);
-        let may_come_back = self.options.is_joining || ids.any(|id| id == self.options.id);
+        let successor =
+            self.configuration.members.iter().find(|it| it.member.id == self.options.id);
+        let may_come_back = self.options.is_joining || successor.is_some();
+        let is_here = |it: &Member| self.is_restarted && it.address == self.options.address;
         self.named_at > Index::ZERO
             && is_settled
             && !is_named
             && self.knows_all
             && (self.has_taken_part || !may_come_back)
+            && !successor.is_some_and(is_here)
     }
 
     /// Records a commit index that a leader has reported.

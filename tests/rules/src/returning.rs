@@ -2,7 +2,7 @@
 //! removal first, and must not conclude that it was removed.
 
 use coracle::message::Message;
-use coracle::{EntryKind, Incarnation, Index, Member, MemberId, NodeId, Part};
+use coracle::{Address, EntryKind, Incarnation, Index, Member, MemberId, NodeId, Part};
 
 use crate::harness::{
     Bench, DATAGRAM_BYTES, ELECTION_MAX, ONE, Run, THREE, TWO, append, at, configuration,
@@ -85,11 +85,27 @@ pub fn a_life_takes_part_again_when_two_appends_have_come_in_a_row() {
     }
 }
 
-/// A configuration in which another incarnation of node 2 votes.
+/// After a short start from a wrong directory, the leader may still give the vote to the incarnation
+/// of that directory. It is dead, since this one runs at its address.
+pub fn a_restarted_life_does_not_end_for_a_successor_at_its_own_address() {
+    let mut bench = Bench::follower(&[1]);
+    bench.restart();
+    (0..2).for_each(|_| _ = bench.answers(ONE, heartbeat(1, at(1, 1), 1)));
+    bench.answers(ONE, append(1, at(1, 1), 2, replaced_at(Address::EMPTY).bytes()));
+    assert_eq!((bench.raft.commit(), bench.raft.is_removed()), (Index(2), false));
+    bench.answers(ONE, append(1, at(1, 2), 3, run(&[(1, OUT)]).bytes()));
+    assert!(bench.raft.is_removed());
+}
+
+/// A configuration in which another incarnation of node 2 votes, on another machine.
 fn replaced() -> Run {
+    replaced_at(Address::new(b"elsewhere").expect("it is short"))
+}
+
+fn replaced_at(address: Address) -> Run {
     let other = MemberId { id: TWO, incarnation: Incarnation(77) };
-    let voters = [member(ONE), other, member(THREE)];
-    let voters = voters.map(|life| Member::voter(life, sizes(DATAGRAM_BYTES)));
+    let voter = |life| Member::voter(life, sizes(DATAGRAM_BYTES));
+    let voters = [voter(member(ONE)), Member { address, ..voter(other) }, voter(member(THREE))];
     let mut replaced = Run::new();
     replaced.push(1, EntryKind::Configuration, &configuration(&voters));
     replaced

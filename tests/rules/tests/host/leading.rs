@@ -334,6 +334,7 @@ fn a_member_that_another_incarnation_has_replaced_knows_it_if_it_has_taken_part(
         }
         let mut members = bench.voters.clone();
         members[1].member.incarnation.0 += 1;
+        members[1].address = Address::new(b"elsewhere").expect("it is short");
         let mut run = Run::new();
         run.push(1, EntryKind::Configuration, &configuration(&members));
         bench.answers(ONE, append(1, at(1, 2), 2, run.bytes()));
