@@ -6,7 +6,7 @@ use coracle::{Condition, NodeError, Violation};
 use coracle_disk::DiskError;
 use log::warn;
 
-use super::Member;
+use super::{End, Member};
 use crate::address::place;
 use crate::platform::ThreadMachine;
 use crate::settings::Settings;
@@ -32,11 +32,19 @@ impl<M: ThreadMachine> Member<M> {
     /// Handles a node that has stopped permanently.
     ///
     /// # Errors
-    /// The reason that it stopped, unless a blank node has replaced it.
+    /// The reason that it stopped, unless a blank node has replaced it, or it was removed anyway.
     #[cold]
     pub(super) fn on_stopped(&mut self, error: &NodeError<DiskError>) -> io::Result<()> {
         match error {
             NodeError::Violation(Violation::RolledBack) => self.on_rolled_back(),
+            // The cluster may use later commands as soon as its last old member is gone.
+            NodeError::Violation(Violation::Level | Violation::Undecodable)
+                if self.node.raft().is_removed() =>
+            {
+                self.end = Some(End::Removed);
+                Ok(())
+            }
+            NodeError::Dead if self.end.is_some() => Ok(()),
             NodeError::Violation(Violation::Undecodable) => {
                 let (id, index) = (self.roster.id, self.node.raft().applied().next());
                 Err(io::Error::other(format!("node {id} stops before index {index}: {error}")))

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use coracle::{Change, NodeId};
-use coracle_product::{Entry, Exit, Sim, Spec};
+use coracle_product::{Entry, Exit, Program, Sim, Spec};
 use coracle_server::address::encode;
 
-use crate::{join, set, trio, until_leader, until_logged, until_voters};
+use crate::{join, set, trio, until_leader, until_logged, until_settled, until_voters};
 
 /// A leader tells a removed member so for less than this.
 const FAREWELL: Duration = Duration::from_secs(2);
@@ -40,6 +40,22 @@ fn a_node_that_was_removed_while_it_was_away_ends_when_a_majority_confirms_it() 
         sim.start(3);
         until_removed(sim, 3);
         until_logged(sim, 3, "Node 3 was removed from its cluster while it heard no");
+    });
+}
+
+/// The level can rise as soon as the last old member is gone, while that is still being told.
+#[test]
+fn an_old_member_ends_as_removed_although_the_next_entry_has_a_later_level() {
+    Sim::test(|sim| {
+        trio(sim);
+        sim.stop(3);
+        sim.configure(3, |spec| spec.program = Program::FirstLevel);
+        sim.start(3);
+        until_settled(sim);
+        sim.pause(3, Duration::from_millis(100));
+        remove(sim, 3);
+        sim.client(&[1, 2]).need_versions().unwrap();
+        until_removed(sim, 3);
     });
 }
 
