@@ -67,6 +67,24 @@ fn a_founder_starts_no_cluster_beside_one_that_lacks_a_majority() {
     });
 }
 
+/// A candidate requests no votes until its own is stored.
+#[test]
+fn a_founder_hears_a_candidate_that_waits_for_its_disk() {
+    Sim::test(|sim| {
+        grow(sim, 1, 3);
+        lose_directory(sim, 1);
+        (2..=3).for_each(|id| sim.hang_disk(id, 3 * SECOND));
+        let is_candidate = |id| role(sim, id) == RoleName::Candidate;
+        sim.until("a node campaigns", || is_candidate(2) || is_candidate(3));
+        // The other is as silent as a witness.
+        sim.pause(if is_candidate(2) { 3 } else { 2 }, 2 * SECOND);
+        sim.start(1);
+        sim.sleep(SECOND);
+        assert_eq!(role(sim, 1), RoleName::Blank);
+        until_voters(sim, &[1, 2, 3]);
+    });
+}
+
 #[test]
 fn a_founder_hears_its_cluster_despite_slow_starts_and_slow_elections() {
     let (election_min, election_max) = (Ticks(3_000_000), Ticks(4_000_000));

@@ -1,8 +1,9 @@
 //! Lets a founder that has lost its directory hear its cluster while it listens.
 //!
 //! Heartbeats and campaigns usually do that. But a follower with a long election timeout is silent for
-//! longer than a blank node listens, and a leader tries a silent member's addresses only in turn. A
-//! beacon fills those gaps. It is a pre-vote for term zero, which every version refuses without effect.
+//! longer than a blank node listens, as is a candidate whose disk is slow to store its vote. A leader
+//! tries a silent member's addresses only in turn. A beacon fills those gaps. It is a pre-vote for term
+//! zero, which every version refuses without effect.
 
 use std::net::SocketAddr;
 
@@ -72,8 +73,8 @@ impl Beacons {
             let used = contacts.locate(id, &voter.address).map(|it| it.remote);
             let mut addresses = contacts.likely(id, place(&voter.address));
             addresses.retain(|it| Some(*it) != used);
-            // Leaders and candidates send to that address anyway.
-            addresses.extend(used.filter(|_| is_follower));
+            // A leader sends to that address anyway.
+            addresses.extend(used.filter(|_| raft.role() != RoleName::Leader));
             let at = silent_at(raft.leader().filter(|_| is_follower).unwrap_or(id)).max(next);
             if !addresses.is_empty() {
                 let again = if at <= now { now.plus(self.interval) } else { at };
