@@ -218,8 +218,8 @@ impl Run {
             self.counts.add("configurations taken back, joint ones", u64::from(before.1));
         }
         self.note(|| {
-            let raft = self.hosts[node].peer.as_ref().map(|peer| peer.raft());
-            format!("n{node} goes by {:?}", raft.map(|it| it.configuration()))
+            let peer = self.hosts[node].peer.as_ref();
+            format!("n{node} adopts {:?}", peer.map(|it| it.raft().configuration()))
         });
     }
 
