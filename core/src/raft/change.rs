@@ -82,7 +82,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// committed, including an entry of that leader's term; before that, the leader itself may not
     /// know the latest commit index. A restarted incarnation may still be added if another
     /// incarnation of its node is a member, or if it has asked to join. It always may if that
-    /// member has its own address, as after a start from a wrong directory.
+    /// member has this node's address, as after a start from a wrong directory. Empty addresses
+    /// count as equal, since datagrams are then routed by id.
     #[must_use]
     pub fn is_removed(&self) -> bool {
         let is_settled = self.configuration.index <= self.commit && !self.quorums.is_joint;
