@@ -1,6 +1,6 @@
 //! Stops a member on request. A leader first transfers leadership.
 
-use coracle::{Part, RoleName, StateMachine, Ticks, Timing, TransferError};
+use coracle::{NodeId, Part, RoleName, StateMachine, Ticks, Timing, TransferError};
 use log::{info, warn};
 
 use crate::platform::HostNode;
@@ -9,7 +9,10 @@ use crate::platform::HostNode;
 pub struct Leaving {
     /// The reason for the stop.
     reason: String,
+    /// How long the whole handover may take, and a running node's answer. Both grow if elections
+    /// have taken longer.
     patience: Ticks,
+    answer_patience: Ticks,
     stage: Stage,
 }
 
@@ -34,7 +37,9 @@ impl Leaving {
     /// Plans a stop for this reason.
     pub fn new(reason: String, timing: Timing) -> Self {
         let patience = timing.election_min.min(MOST_PATIENCE);
-        Self { reason, patience, stage: Stage::Asked }
+        // Slow heartbeats are chosen for slow networks.
+        let answer_patience = timing.heartbeat.min(Ticks(patience.0 / 2)).max(ANSWER_PATIENCE);
+        Self { reason, patience, answer_patience, stage: Stage::Asked }
     }
 
     /// Starts a transfer if one is needed. Call it before polling the node, so that the order is
@@ -45,7 +50,7 @@ impl Leaving {
             // The successor must receive the order, win the election and announce it.
             let least = node.raft().broadcast_time().times(3);
             let (silence, ends_at) =
-                (ANSWER_PATIENCE.max(least), now.plus(self.patience.max(least)));
+                (self.answer_patience.max(least), now.plus(self.patience.max(least)));
             self.stage = if is_needed {
                 Stage::HandingOver { heard_at: now, silence, ends_at, leads: true, repeat_at: None }
             } else {
@@ -60,7 +65,7 @@ impl Leaving {
             // A candidate has just been heard.
             *heard_at = if *leads { last_heard(node, now).max(*heard_at) } else { now };
         }
-        if now >= heard_at.plus(*silence) {
+        if now >= heard_at.plus(*silence) && successor(node).is_none() {
             info!("Node {id} does not wait for another leader: no other node answers");
             self.stage = Stage::Ready;
             return;
@@ -94,18 +99,15 @@ impl Leaving {
     /// Whether the node may stop now. Call it after polling the node, so that its pending datagrams
     /// have been sent, including its vote for the successor.
     pub fn is_over<M: StateMachine>(&self, node: &HostNode<M>, now: Ticks) -> bool {
-        let raft = node.raft();
-        let id = raft.member().id;
+        let id = node.raft().member().id;
         match self.stage {
             Stage::Asked => return false,
             Stage::Ready => info!("Node {id} ends: {}", self.reason),
-            Stage::HandingOver { ends_at, .. } => {
-                match raft.leader().filter(|leader| *leader != id) {
-                    Some(leader) => info!("Node {id} ends: node {leader} leads"),
-                    None if now < ends_at => return false,
-                    None => warn!("Node {id} stops, although no new leader is known yet"),
-                }
-            }
+            Stage::HandingOver { ends_at, .. } => match successor(node) {
+                Some(leader) => info!("Node {id} ends: node {leader} leads"),
+                None if now < ends_at => return false,
+                None => warn!("Node {id} stops, although no new leader is known yet"),
+            },
         }
         true
     }
@@ -121,6 +123,11 @@ impl Leaving {
     }
 }
 
+/// The leader, if it is another node.
+fn successor<M: StateMachine>(node: &HostNode<M>) -> Option<NodeId> {
+    node.raft().leader().filter(|leader| *leader != node.raft().member().id)
+}
+
 fn has_other_voters<M: StateMachine>(node: &HostNode<M>) -> bool {
     let raft = node.raft();
     let mut members = raft.configuration().members.iter();
@@ -133,7 +140,7 @@ fn last_heard<M: StateMachine>(node: &HostNode<M>, now: Ticks) -> Ticks {
     others.map(|progress| now.since(progress.silent_for)).max().unwrap_or_default()
 }
 
-/// The time allowed for a running node's answer, unless elections have taken longer.
+/// The least time allowed for a running node's answer.
 const ANSWER_PATIENCE: Ticks = Ticks(100_000);
 /// How many times the successor is told to campaign within that time.
 const ORDERS: u64 = 4;

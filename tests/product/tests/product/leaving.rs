@@ -33,6 +33,19 @@ fn a_leader_whose_followers_end_too_does_not_wait_for_a_successor() {
 }
 
 #[test]
+fn with_slow_heartbeats_a_stopping_leader_waits_longer_for_an_answer() {
+    Sim::test(|sim| {
+        sim.cluster(3, &slow_elections());
+        set(sim, "key", "first");
+        let leader = until_leader(sim);
+        others(leader).into_iter().for_each(|id| sim.pause(id, SECOND / 4));
+        sim.stop(leader);
+        let line = format!("Node {leader} ends: node {} leads", until_leader(sim));
+        assert!(sim.log(leader).contains(&line), "{}", sim.log(leader));
+    });
+}
+
+#[test]
 fn a_stopping_leader_repeats_a_lost_order_to_campaign() {
     Sim::test(|sim| {
         sim.cluster(3, &slow_elections());
