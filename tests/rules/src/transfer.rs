@@ -350,8 +350,8 @@ pub fn a_successor_that_still_follows_is_told_again_at_once() {
     let beats = bench.beats();
     assert_eq!(bench.raft.transfer(Some(THREE)), Ok(THREE));
     assert!(bench.drive().timeout_now_to(THREE).is_some());
-    bench.accepts(&beats, ONE);
-    assert!(bench.drive().timeout_now_to(THREE).is_none());
     bench.accepts(&beats, THREE);
     assert!(bench.drive().timeout_now_to(THREE).is_some());
+    bench.accepts(&beats, ONE);
+    assert!(bench.drive().timeout_now_to(THREE).is_none());
 }

@@ -123,12 +123,13 @@ fn a_node_keeps_answering_while_it_stores_the_commit_index() {
 }
 
 #[test]
-fn only_a_leader_says_who_waits_for_a_place() {
+fn a_node_without_a_place_skips_a_hello_and_only_a_leader_reports_it() {
     let mut bench = Bench::leader_of_five(&[1]);
-    for _ in 0..=ELECTION_MIN.0 / HEARTBEAT.0 {
+    let beat = |bench: &mut Bench| {
         let sent = bench.beats();
         [ONE, THREE, FOUR].iter().for_each(|peer| bench.accepts(&sent, *peer));
-    }
+    };
+    (0..=ELECTION_MIN.0 / HEARTBEAT.0).for_each(|_| beat(&mut bench));
     let new = MemberId { id: FIVE, incarnation: Incarnation(0xb005) };
     let ids = Bench::blank(5).drive().hello_to(ONE).expect("a hello").ids;
     let (sizes, address) = (sizes(DATAGRAM_BYTES), Address::EMPTY);
@@ -139,6 +140,12 @@ fn only_a_leader_says_who_waits_for_a_place() {
     bench.answers_outside(new, Message::HelloReply(reply));
     let crowding = |bench: &Bench| bench.raft.status().crowding.map(|it| (it.times, it.last));
     assert_eq!(crowding(&bench), Some((1, Some(new))));
+    // Hellos come every eight heartbeats.
+    for is_asked in [false, true] {
+        (0..8).for_each(|_| beat(&mut bench));
+        let question = bench.answers_outside(new, Message::Hello(hello)).hello_to(FIVE);
+        assert_eq!(question.is_some(), is_asked);
+    }
     bench.hears(ONE, heartbeat(9, at(1, 1), 0));
     assert_eq!(crowding(&bench), Some((1, None)));
 }

@@ -3,7 +3,7 @@
 use coracle::{Index, Output, Sizes, Violation};
 use coracle_rules::harness::{
     Bench, DATAGRAM, DATAGRAM_BYTES, ELECTION_MAX, HEARTBEAT, ONE, Small, THREE, TWO, append, at,
-    mismatch, options, pre_vote, voters,
+    matched, mismatch, options, pre_vote, voters,
 };
 
 use crate::lending::sent;
@@ -109,6 +109,8 @@ fn a_witness_is_never_reminded() {
     members[2].sizes = Sizes::witness(DATAGRAM_BYTES);
     let mut leader = Bench::exact(&options(TWO), Small::fresh(), members, (1, None), &[1]);
     leader.lead();
+    let number = leader.beats().append_number_to(THREE).unwrap();
+    leader.hears(THREE, matched(2, number, 2));
     leader.hears(THREE, pre_vote(3, at(1, 1)));
     assert!(sent(&mut leader, THREE, REMINDER).is_empty());
 }
