@@ -229,7 +229,8 @@ impl Contacts {
         // Only a tag proves that the sender is the member, and not another node with its id.
         let known = self.all.iter_mut().find(|known| known.id == id);
         if let Some(known) = known.filter(|it| is_tagged(datagram) && it.is_at(from.remote)) {
-            (known.heard, known.own) = (now, from.local);
+            // A name may have given this address before any datagram came from it.
+            (known.heard, known.own, known.source) = (now, from.local, known.address);
             return false;
         }
         let raft = node.raft();
