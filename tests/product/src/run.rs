@@ -401,7 +401,8 @@ impl Run {
                 Ok(done) => return done,
                 Err(error) => error,
             };
-            if self.healthy_since.get().is_some_and(|since| tried > since.max(began) + bound) {
+            let from = began.max(self.election_possible_at());
+            if self.healthy_since.get().is_some_and(|since| tried > since.max(from) + bound) {
                 self.sim.fail(format!(
                     "a majority is healthy, but {what} fails for {bound:?}: {error}"
                 ));
@@ -417,10 +418,14 @@ impl Run {
     /// Records that the leader may change now. Heartbeats that an earlier storm has delayed postpone
     /// the election. Several failovers share that wait.
     fn expect_failover(&self) {
-        let mut failovers = self.failovers.borrow_mut();
-        let excused = failovers.last().map_or(Duration::ZERO, |it| it.end - self.failover());
-        let start = self.sim.now().max(excused);
-        failovers.push(start..self.sim.last_arrival().max(start) + self.failover());
+        let start = self.sim.now().max(self.election_possible_at());
+        let end = self.sim.last_arrival().max(start) + self.failover();
+        self.failovers.borrow_mut().push(start..end);
+    }
+
+    /// When the last delayed datagram from before the latest failover arrives.
+    fn election_possible_at(&self) -> Duration {
+        self.failovers.borrow().last().map_or(Duration::ZERO, |it| it.end - self.failover())
     }
 
     /// For how long the cluster has certainly served since `from`, without interruption but for failovers.
