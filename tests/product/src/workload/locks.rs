@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle_store::lock::{Driver, Held, LockOptions, LockStatus};
+use coracle_store::lock::{Driver, Held, LockOptions, LockStatus, LossReason};
 use coracle_store::{Client, StoreError};
 
 use crate::run::Run;
@@ -34,9 +34,13 @@ pub(crate) fn contend(run: &Run) {
                     }
                     job = job.saturating_sub(delay);
                 }
-                LockStatus::Held(_) | LockStatus::Lost(_) => {
-                    if matches!(driver.stand(), LockStatus::Held(_)) && run.claim.get().host == host
-                    {
+                status @ (LockStatus::Held(_) | LockStatus::Lost(_)) => {
+                    // A holder that meets a second cluster gives up a lock that the first one still
+                    // keeps for it, so its release takes effect.
+                    let is_misled = status == LockStatus::Lost(LossReason::FormedAnew)
+                        && run.second_cluster.get().is_some();
+                    let releases = is_misled || matches!(status, LockStatus::Held(_));
+                    if releases && run.claim.get().host == host {
                         run.claim.set(Claim { until: Duration::ZERO, ..run.claim.get() });
                     }
                     driver.leave();
