@@ -118,6 +118,7 @@ impl<M: ThreadMachine> Member<M> {
         match chores.removal.update(node, contacts, chores.joining.is_outside(node), now) {
             Some(Finding::Removed) => self.end = Some(End::Removed),
             Some(Finding::NotRemoved(listing)) => {
+                chores.other_cluster.on_listing(node, &listing, &mut chores.moving, network, now);
                 let mut greeted = chores.moving.on_listing(node, &listing, contacts, network);
                 for (id, address) in &mut greeted {
                     if listing.told.contains_key(id) {

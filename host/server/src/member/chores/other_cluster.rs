@@ -1,7 +1,7 @@
 //! Handles another cluster that addresses this node's id.
 //!
-//! A blank node asks that cluster's leader to take it back. A member of a cluster tells the sender its own
-//! epoch, so that both clusters raise an alarm.
+//! A blank node asks that cluster's leader to take it back, and asks again if it is dropped meanwhile. A
+//! member of a cluster tells the sender its own epoch, so that both clusters raise an alarm.
 
 use std::net::SocketAddr;
 
@@ -20,6 +20,7 @@ use crate::environment::Network;
 use crate::failure::refusals::{change_error, may_follow_success};
 use crate::inquiry::{Inquiries, NoAnswer, Task};
 use crate::platform::HostNode;
+use crate::report::Listing;
 use crate::settings::{Joining, Settings};
 
 pub struct OtherCluster {
@@ -130,7 +131,7 @@ impl OtherCluster {
         now: Ticks,
     ) {
         self.start_rejoining(node, roster, moving, network, now);
-        let why = match self.outcome.poll().filter(|_| node.raft().role() == RoleName::Blank) {
+        let why = match self.outcome.poll().filter(|_| node.raft().leader().is_none()) {
             None | Some(Ok(())) => return,
             Some(Err(Refusal::Other(why))) => why,
             Some(Err(Refusal::NoDirectory)) => {
@@ -140,6 +141,36 @@ impl OtherCluster {
             }
         };
         error!("node {} has not joined its cluster again: {why}", roster.id);
+    }
+
+    /// Asks again if the cluster lists only an earlier incarnation at this node's address. Delayed datagrams
+    /// of that one can make the leader drop its successor.
+    pub fn on_listing<M: StateMachine>(
+        &mut self,
+        node: &HostNode<M>,
+        listing: &Listing,
+        moving: &mut Moving,
+        network: &dyn Network,
+        now: Ticks,
+    ) {
+        let (raft, list) = (node.raft(), &listing.list);
+        let member = raft.member();
+        let is_out = list.find(member).is_none() && listing.is_confirmed(raft.hard_state().epoch);
+        if !is_out || now < self.ask_at || self.outcome.is_running() {
+            return;
+        }
+        let Some((_, leader, _)) = listing.leader() else { return };
+        let places = list.places();
+        let Some(&(_, address)) = places.iter().find(|(id, _)| *id == leader) else { return };
+        let own = moving.toward(std::iter::once(address), network);
+        if own.is_some_and(|own| places.contains(&(member.id, own))) {
+            warn!(
+                "Node {} joins again: the cluster lists only another incarnation at its address",
+                member.id
+            );
+            let inquiries = self.inquiries.clone();
+            self.outcome = Task::new(ask_back(inquiries, address, member, raft.sizes(), own));
+        }
     }
 
     fn start_rejoining<M: StateMachine>(
