@@ -1,6 +1,7 @@
 //! A founder whose cluster has outgrown it starts with its usual command line, but without its data.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use coracle::{Condition, Epoch, NodeId};
 use coracle_server::address::encode;
@@ -121,6 +122,7 @@ fn start_unheard(run: &Run, id: u32, epoch: Epoch) {
     }
     run.sim.until("the founder leads", is_leading);
     run.second_cluster.set(run.sim.status(id).map(|it| it.epoch));
+    run.second_cluster_ends.set(Some(Duration::MAX));
     run.sim.heal();
     let has_stopped =
         || matches!(run.sim.exit(id), Some(Exit::Failed(why)) if why.contains("second cluster"));
@@ -133,6 +135,7 @@ fn start_unheard(run: &Run, id: u32, epoch: Epoch) {
     if !has_stopped() || !run.sim.has_stored(id) {
         run.sim.fail("a second cluster starts again by itself, or has lost its data");
     }
+    run.second_cluster_ends.set(Some(run.sim.last_arrival().max(run.sim.now())));
     run.sim.wipe(id);
 }
 

@@ -20,7 +20,7 @@ pub(crate) struct Claim {
 pub(crate) fn contend(run: &Run) {
     loop {
         run.sim.sleep(run.up_to(run.plan.election()));
-        let host = run.sim.add_client_host();
+        let (host, start) = (run.sim.add_client_host(), run.sim.now());
         let mut client = run.client_on(host);
         let Ok(mut driver) = stand_in_line(run, &mut client, "lock") else { continue };
         let mut job = run.up_to(run.plan.bound() / 2);
@@ -38,7 +38,7 @@ pub(crate) fn contend(run: &Run) {
                     // A holder that meets a second cluster gives up a lock that the first one still
                     // keeps for it, so its release takes effect.
                     let is_misled = status == LockStatus::Lost(LossReason::FormedAnew)
-                        && run.second_cluster.get().is_some();
+                        && run.second_cluster_ends.get().is_some_and(|end| start <= end);
                     let releases = is_misled || matches!(status, LockStatus::Held(_));
                     if releases && run.claim.get().host == host {
                         run.claim.set(Claim { until: Duration::ZERO, ..run.claim.get() });
