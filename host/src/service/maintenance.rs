@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
 use coracle_service::{State, View, changes};
-use coracle_store::Client;
+use coracle_store::{Client, StoreError};
 
 use super::{UNKNOWN, commit, connect, list, site};
 use crate::config_file;
@@ -112,7 +112,7 @@ fn await_agents(client: &mut Client, service: &str) -> Result<(), u8> {
         UNKNOWN
     };
     loop {
-        let view = View::read(client, service).map_err(|why| unknown(&why))?;
+        let view = persist(begun, || View::read(client, service)).map_err(|why| unknown(&why))?;
         let Some(machine) = view.unaware_of_maintenance() else { return Ok(()) };
         if begun.elapsed() > PATIENCE {
             return Err(unknown(&format_args!("{machine} has not confirmed it")));
@@ -126,13 +126,13 @@ fn await_agents(client: &mut Client, service: &str) -> Result<(), u8> {
 
 /// Waits until the machine has only services that cannot move, and names those.
 fn await_handover(client: &mut Client, machine: &str) -> Result<(), u8> {
-    let begun = Instant::now();
+    let (begun, mut is_told) = (Instant::now(), false);
     let unknown = |why: &dyn std::fmt::Display| {
         complain(format_args!("error: {machine} is in maintenance, but may have services: {why}"));
         UNKNOWN
     };
     loop {
-        let mut views = View::read_all(client).map_err(|why| unknown(&why))?;
+        let mut views = persist(begun, || View::read_all(client)).map_err(|why| unknown(&why))?;
         views.retain(|_, view| view.holder() == Some(machine));
         let is_leaving = |view: &View| {
             let is_stopping =
@@ -150,7 +150,26 @@ fn await_handover(client: &mut Client, machine: &str) -> Result<(), u8> {
         if begun.elapsed() > PATIENCE {
             return Err(unknown(&"see `coracle service list`"));
         }
+        if begun.elapsed() > QUIET && !std::mem::replace(&mut is_told, true) {
+            complain(format_args!("{machine}: waiting for its services to stop"));
+        }
         thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Repeats a read that the cluster does not answer, as during a slow election, until the wait is over.
+fn persist<T>(
+    begun: Instant,
+    mut read: impl FnMut() -> Result<T, StoreError>,
+) -> Result<T, StoreError> {
+    loop {
+        match read() {
+            Err(StoreError::Failure(failure)) if begun.elapsed() < PATIENCE => {
+                complain(format_args!("{}; still waiting", failure.why()));
+                thread::sleep(QUIET);
+            }
+            result => return result,
+        }
     }
 }
 

@@ -234,6 +234,24 @@ fn maintenance_of_a_service_waits_for_its_agent() {
 }
 
 #[test]
+fn maintenance_of_a_machine_waits_for_the_handover_through_an_outage() {
+    let trio = Cluster::steady(&[]);
+    let pair = Pair::new("service-outage", &trio.servers());
+    let [a, _b] = ["a", "b"].map(|it| pair.start(it, &["--ttl", "12s", "--prefer", "a"]));
+    pair.expect(&["running on a", "b: standby"]);
+    a.signal(Signal::STOP);
+    let words = ["service", "maintenance", "on", "--machine", "a", "--servers", &pair.servers];
+    let mut command = Process::start(&words);
+    command.expect_error("a: waiting for its services to stop");
+    trio.signal(&[0, 1, 2], Signal::STOP);
+    command.expect_error("; still waiting");
+    trio.signal(&[0, 1, 2], Signal::CONT);
+    a.signal(Signal::CONT);
+    assert!(command.status().success(), "{}", command.errors());
+    pair.expect_runs("a\nb\n");
+}
+
+#[test]
 fn health_and_the_list_say_whether_a_service_would_survive() {
     let mut trio = Cluster::steady(&[]);
     let pair = Pair::new("service-health", &trio.servers());
