@@ -184,7 +184,13 @@ impl Drop for Shell {
 }
 
 /// Commands that only look, and are repeated until the cluster has got as far as the page shows.
-const OBSERVATIONS: [&str; 3] = ["coracle member list ", "roles", "grep "];
+const OBSERVATIONS: [&str; 5] = [
+    "coracle member list ",
+    "coracle status --server ",
+    "for number in 1 2 3; do coracle is-leader ",
+    "roles",
+    "grep ",
+];
 const END: &str = "the-command-has-ended";
 /// The marker for a command that starts before the next line, and runs until `wait`.
 const IN_THE_BACKGROUND: &str = " -- sleep 3 & sleep 1";
@@ -273,12 +279,34 @@ fn every_command_of_the_page_of_members_prints_what_is_shown() {
     run(&steps);
 }
 
+/// The terminals of a page, and the errors that it discards. Both are shown if the test fails.
+struct Logs {
+    terminals: BTreeMap<String, Process>,
+    discarded: Scratch,
+}
+
+impl Drop for Logs {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            println!("-- the shell:\n{:?}", fs::read_to_string(self.discarded.path()));
+            for (name, process) in &self.terminals {
+                println!("-- {name}:\n{}", process.errors());
+            }
+        }
+    }
+}
+
 /// Types all of it, and compares what is printed.
 #[track_caller]
 pub fn run(steps: &[Step]) {
     let mut shell = Shell::start();
-    let mut terminals: BTreeMap<String, Process> = BTreeMap::new();
+    let mut logs = Logs { terminals: BTreeMap::new(), discarded: Scratch::new("errors", "") };
+    let Logs { terminals, discarded } = &mut logs;
     for step in steps {
+        if step.typed == "exec 2>/dev/null" {
+            shell.run(&format!("exec 2>>{}", discarded.path()));
+            continue;
+        }
         if step.terminal.is_empty() {
             let printed = shell.take(step);
             // Shown where a test fails: what a placeholder has stood for may explain a later step.
