@@ -27,9 +27,14 @@ impl Run {
             return;
         }
         let key = format!("probe/{}", self.fresh());
-        self.persist("a condition", || {
-            client.change(&Change::new().if_absent("absent").delete(key.clone()))
+        let condition = Change::new().if_absent("absent").delete(key.clone());
+        let has_versions = self.persist("a condition", || match client.change(&condition) {
+            Err(_) if self.awaits_failed_member(healthy) => Ok(false),
+            result => result.map(|_| true),
         });
+        if !has_versions {
+            return;
+        }
         self.use_versions();
         if self.plan.has(Dimension::Disasters) && !self.plan.has(Dimension::Upgrades) {
             let keys = (0..8).map(|number| format!("{key}/{number:0200}"));
@@ -41,6 +46,14 @@ impl Run {
         if self.permille(400) {
             self.persist("a lock", || self.take_lock(client, &key));
         }
+    }
+
+    /// Whether the leader reports that level 2 waits for a member that failed after its upgrade. Only
+    /// that member could confirm the upgrade.
+    fn awaits_failed_member(&self, healthy: &[u32]) -> bool {
+        let upgrade = self.sim.leader().and_then(|id| self.sim.status(id)?.upgrade);
+        let awaited = upgrade.filter(|it| it.level == 1).and_then(|it| it.waits_for);
+        self.plan.has(Dimension::Upgrades) && awaited.is_some_and(|id| !healthy.contains(&id.0))
     }
 
     /// Sets a key with a TTL, and waits for both of its events.

@@ -107,6 +107,7 @@ fn seeds_that_have_found_faults_in_all_dimensions_keep_every_promise() {
         28_104_605_877,
         28_104_704_225,
         28_104_828_708,
+        28_105_002_459,
     ] {
         let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
         assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");
