@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, mem};
 
-use coracle::Status;
+use coracle::{Epoch, Status};
 use coracle_machines::store::Response;
 use coracle_server::{Failure, Session};
 
@@ -83,6 +83,13 @@ impl Driver {
     pub fn stand(&self) -> LockStatus {
         let now = self.session.now();
         self.shared.lock().stand(now)
+    }
+
+    /// The epoch of the cluster that last answered a query. The driver has its own session, so this
+    /// may differ from the [epoch](crate::Client::epoch) of the client that created it.
+    #[must_use]
+    pub const fn epoch(&self) -> Option<Epoch> {
+        self.session.query_epoch()
     }
 
     /// How long the cluster has left requests unanswered; zero if none is outstanding.

@@ -24,12 +24,14 @@ pub(crate) fn contend(run: &Run) {
         let mut client = run.client_on(host);
         let Ok(mut driver) = stand_in_line(run, &mut client, "lock") else { continue };
         let mut job = run.up_to(run.plan.bound() / 2);
+        let mut granted_in = None;
         while let Some(delay) = driver.step() {
             let delay = delay.min(Duration::from_secs(1));
             match driver.stand() {
                 LockStatus::Held(held) if !job.is_zero() => {
                     // A second cluster knows nothing of the first one's locks.
-                    if run.second_cluster.get().is_none_or(|it| client.epoch() != Some(it)) {
+                    granted_in = granted_in.or(driver.epoch());
+                    if run.second_cluster.get().is_none_or(|it| granted_in != Some(it)) {
                         claim(run, host, held);
                     }
                     job = job.saturating_sub(delay);
