@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::ops::Range;
 
 use coracle::{
     Address, Destination, ENVELOPE_BYTES, ENVELOPE_FRONT, Envelope, MEETING_BYTES, NodeId, Opened,
@@ -39,6 +40,18 @@ struct Waiting {
     datagram: Vec<u8>,
     /// The last greeting that it was sent.
     greeting: Option<[u8; MEETING_BYTES]>,
+}
+
+impl Waiting {
+    /// Whether a node with another id has answered the greeting. It may be a stray one at a stale
+    /// address, whose handshake would end the session of the real member with that id.
+    fn is_answered_by_another(&self, datagram: &[u8]) -> bool {
+        let (Some(id), Some(greeting)) = (self.to.id, &self.greeting) else { return false };
+        datagram.len() == MEETING_BYTES
+            && datagram.starts_with(&[CHALLENGE, greeting[KEY]])
+            && datagram[ECHO] == greeting[COUNT]
+            && datagram[SENDER] != id.0.to_le_bytes()
+    }
 }
 
 /// The receiver of a datagram.
@@ -176,6 +189,9 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
         transmit: Transmit<'_>,
     ) -> Result<Option<usize>, Refused> {
         self.pass_time(now);
+        if self.waiting.iter().any(|waiting| waiting.is_answered_by_another(datagram)) {
+            return Ok(None);
+        }
         let opened = self.envelope.open(from.remote, datagram);
         // The envelope counts in heartbeats, which may be seconds.
         if CLIENTS > 0 && opened == Err(Refused::Full) && now >= self.sweep_at {
@@ -210,6 +226,13 @@ const CLIENT_IDLE: Ticks = Ticks(5_000_000);
 /// The heartbeat that clients assume, since they do not know the cluster's.
 const SHORTEST_BEAT: Ticks = Ticks(50_000);
 
+// The kind of a challenge, and the fields of a handshake message, as `WIRE.md` specifies them.
+const CHALLENGE: u8 = 4;
+const KEY: usize = 1;
+const COUNT: Range<usize> = 2..8;
+const SENDER: Range<usize> = 24..28;
+const ECHO: Range<usize> = 28..34;
+
 #[cfg(test)]
 mod tests {
     use coracle::Key;
@@ -241,6 +264,34 @@ mod tests {
             }
         }
         false
+    }
+
+    /// Sends to the member `id` at the address of `receiver`. Returns whether that has opened it.
+    fn deliver(sender: &mut Sealing<2>, id: u32, receiver: &mut Sealing<2>) -> bool {
+        let (at, now) = (loopback(1).into(), Ticks(1));
+        let (mut sent, mut answers) = (Vec::new(), Vec::<Vec<u8>>::new());
+        let to = Addressee { id: Some(NodeId(id)), at };
+        sender.send(to, b"text", now, &mut |_, it| sent.push(it.to_vec()));
+        while !sent.is_empty() {
+            let answer = &mut |_, it: &[u8]| answers.push(it.to_vec());
+            if let Ok(Some(_)) = receiver.open(at, &mut sent.remove(0), now, answer) {
+                return true;
+            }
+            for mut answer in answers.drain(..) {
+                sender.open(at, &mut answer, now, &mut |_, it| sent.push(it.to_vec())).unwrap();
+            }
+        }
+        false
+    }
+
+    #[test]
+    fn a_stray_node_at_one_members_address_does_not_end_the_session_of_another() {
+        let keys = Keyring::new(&[Key::Member([7; 32])]);
+        let [mut leader, mut real, mut stray] =
+            [1, 3, 3].map(|id| Sealing::new(&keys, Some(NodeId(id)), SHORTEST_BEAT).unwrap());
+        assert!(deliver(&mut leader, 3, &mut real));
+        assert!(!deliver(&mut leader, 2, &mut stray));
+        assert!(deliver(&mut leader, 3, &mut real));
     }
 
     #[test]
