@@ -20,6 +20,7 @@ mod site;
 mod suitable;
 mod unit_files;
 mod units;
+mod wait;
 mod watchdog;
 
 use std::io;

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Error};
+use std::ops::ControlFlow::{Break, Continue};
 use std::process::ExitCode;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use coracle_service::{State, View, changes};
-use coracle_store::{Client, StoreError};
+use coracle_store::Client;
 
+use super::wait::{Timeout, Wait};
 use super::{UNKNOWN, commit, connect, list, site};
 use crate::config_file;
 use crate::print::{complain, give_done};
@@ -106,75 +107,51 @@ fn check_machine(client: &mut Client, machine: &str) -> io::Result<()> {
 /// Waits until every agent in the service's queue has seen the flag. One that has not would take a
 /// manual stop for a failure.
 fn await_agents(client: &mut Client, service: &str) -> Result<(), u8> {
-    let (begun, mut is_told) = (Instant::now(), false);
-    let unknown = |why: &dyn std::fmt::Display| {
+    let waited = WAIT.until(service, || {
+        Ok(match View::read(client, service)?.unaware_of_maintenance() {
+            Some(machine) => Continue(format!("the agent on {machine}")),
+            None => Break(()),
+        })
+    });
+    waited.map_err(|timeout| {
+        let why = match timeout {
+            Timeout::Pending(agent) => format!("{agent} has not confirmed it"),
+            Timeout::Unreadable(why) => why,
+        };
         complain(format_args!("error: the agents of {service} may not know of the change: {why}"));
         UNKNOWN
-    };
-    loop {
-        let view = persist(begun, || View::read(client, service)).map_err(|why| unknown(&why))?;
-        let Some(machine) = view.unaware_of_maintenance() else { return Ok(()) };
-        if begun.elapsed() > PATIENCE {
-            return Err(unknown(&format_args!("{machine} has not confirmed it")));
-        }
-        if begun.elapsed() > QUIET && !std::mem::replace(&mut is_told, true) {
-            complain(format_args!("{service}: waiting for the agent on {machine}"));
-        }
-        thread::sleep(POLL_INTERVAL);
-    }
+    })
 }
 
 /// Waits until the machine has only services that cannot move, and names those.
 fn await_handover(client: &mut Client, machine: &str) -> Result<(), u8> {
-    let (begun, mut is_told) = (Instant::now(), false);
-    let unknown = |why: &dyn std::fmt::Display| {
+    let is_leaving = |view: &View| {
+        let is_stopping = view.reports.get(machine).is_some_and(|it| it.state == State::Stopping);
+        is_stopping || !view.is_paused && view.ready().any(|other| other != machine)
+    };
+    let waited = WAIT.until(machine, || {
+        let mut views = View::read_all(client)?;
+        views.retain(|_, view| view.holder() == Some(machine));
+        Ok(if views.values().any(is_leaving) {
+            Continue("its services to stop".to_owned())
+        } else {
+            Break(views)
+        })
+    });
+    let staying = waited.map_err(|timeout| {
+        let why = match &timeout {
+            Timeout::Pending(_) => "see `coracle service list`",
+            Timeout::Unreadable(why) => why,
+        };
         complain(format_args!("error: {machine} is in maintenance, but may have services: {why}"));
         UNKNOWN
-    };
-    loop {
-        let mut views = persist(begun, || View::read_all(client)).map_err(|why| unknown(&why))?;
-        views.retain(|_, view| view.holder() == Some(machine));
-        let is_leaving = |view: &View| {
-            let is_stopping =
-                view.reports.get(machine).is_some_and(|it| it.state == State::Stopping);
-            is_stopping || !view.is_paused && view.ready().any(|other| other != machine)
-        };
-        if !views.values().any(is_leaving) {
-            for name in views.keys() {
-                complain(format_args!(
-                    "{name}: stays on {machine} until another machine can take it"
-                ));
-            }
-            return if views.is_empty() { Ok(()) } else { Err(STAYS) };
-        }
-        if begun.elapsed() > PATIENCE {
-            return Err(unknown(&"see `coracle service list`"));
-        }
-        if begun.elapsed() > QUIET && !std::mem::replace(&mut is_told, true) {
-            complain(format_args!("{machine}: waiting for its services to stop"));
-        }
-        thread::sleep(POLL_INTERVAL);
+    })?;
+    for name in staying.keys() {
+        complain(format_args!("{name}: stays on {machine} until another machine can take it"));
     }
-}
-
-/// Repeats a read that the cluster does not answer, as during a slow election, until the wait is over.
-fn persist<T>(
-    begun: Instant,
-    mut read: impl FnMut() -> Result<T, StoreError>,
-) -> Result<T, StoreError> {
-    loop {
-        match read() {
-            Err(StoreError::Failure(failure)) if begun.elapsed() < PATIENCE => {
-                complain(format_args!("{}; still waiting", failure.why()));
-                thread::sleep(QUIET);
-            }
-            result => return result,
-        }
-    }
+    if staying.is_empty() { Ok(()) } else { Err(STAYS) }
 }
 
 /// The same status as for an unmet condition in `coracle client`.
 const STAYS: u8 = 5;
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const QUIET: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(120);
+const WAIT: Wait = Wait::new(Duration::from_secs(1));

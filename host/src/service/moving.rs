@@ -1,13 +1,14 @@
 //! `coracle service move`.
 
 use std::io::{self, Error};
+use std::ops::ControlFlow::{Break, Continue};
 use std::process::ExitCode;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coracle_service::{Health, State, Summary, View, changes};
 use coracle_store::Client;
 
+use super::wait::Wait;
 use super::{UNKNOWN, commit, connect, list};
 use crate::print::{complain, failed, give, give_done};
 use crate::servers::ServersArguments;
@@ -62,30 +63,20 @@ fn target<'a>(name: &str, view: &'a View, to: Option<&'a str>) -> Result<&'a str
 
 /// Waits until the target has run the service or given up. Its turn has a token above `earlier`.
 fn wait(client: &mut Client, name: &str, to: &str, earlier: u64) -> Option<Result<(), String>> {
-    let (begun, mut is_told) = (Instant::now(), false);
-    while begun.elapsed() < PATIENCE {
-        thread::sleep(POLL.max(begun.elapsed() / 20));
-        if begun.elapsed() > Duration::from_secs(2) && !std::mem::replace(&mut is_told, true) {
-            complain(format_args!("{name}: waiting for it to stop, and to start on {to}"));
-        }
-        let Ok(view) = View::read(client, name).inspect_err(|why| log::warn!("{why}")) else {
-            continue;
-        };
+    let waited = Wait::new(Duration::from_secs(2)).until(name, || {
+        let view = View::read(client, name)?;
         let turn = view.reports.get(to).filter(|report| report.token > earlier);
         if let Some(why) = turn.and_then(|report| report.left.clone()) {
-            return Some(Err(why));
+            return Ok(Break(Err(why)));
         }
         let is_well = |health| matches!(health, Health::Healthy | Health::Unchecked);
         if turn.is_some_and(|report| report.state == State::Running && is_well(report.health)) {
-            return Some(Ok(()));
+            return Ok(Break(Ok(())));
         }
         if turn.is_none() && !view.ready().any(|it| it == to) {
-            return Some(Err("it is no longer ready".to_owned()));
+            return Ok(Break(Err("it is no longer ready".to_owned())));
         }
-    }
-    None
+        Ok(Continue(format!("it to stop, and to start on {to}")))
+    });
+    waited.ok()
 }
-
-const POLL: Duration = Duration::from_millis(50);
-/// As long as the order lasts.
-const PATIENCE: Duration = Duration::from_secs(120);

@@ -1,0 +1,86 @@
+//! Waits until the agents have acted on an order, also through an outage of the cluster.
+
+use std::ops::ControlFlow;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use coracle_store::StoreError;
+
+use crate::print::complain;
+
+/// The time limits of a wait.
+pub struct Wait {
+    /// After this time the user is told what is awaited.
+    quiet: Duration,
+    patience: Duration,
+}
+
+/// Why a wait has ended without a result.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Timeout {
+    /// This has not happened yet.
+    Pending(String),
+    /// The last read has failed for this reason.
+    Unreadable(String),
+}
+
+impl Wait {
+    pub const fn new(quiet: Duration) -> Self {
+        Self { quiet, patience: PATIENCE }
+    }
+
+    /// Repeats `look` until it breaks. When it continues, it says what `subject` is waiting for.
+    pub fn until<T>(
+        &self,
+        subject: &str,
+        mut look: impl FnMut() -> Result<ControlFlow<T, String>, StoreError>,
+    ) -> Result<T, Timeout> {
+        let (begun, mut is_told, mut is_in_outage) = (Instant::now(), false, false);
+        loop {
+            let state = match look() {
+                Ok(ControlFlow::Break(result)) => return Ok(result),
+                Ok(ControlFlow::Continue(awaited)) => Timeout::Pending(awaited),
+                Err(StoreError::Failure(failure)) => Timeout::Unreadable(failure.why()),
+                Err(error) => Timeout::Unreadable(error.to_string()),
+            };
+            match &state {
+                _ if begun.elapsed() > self.patience => return Err(state),
+                Timeout::Pending(awaited) if begun.elapsed() > self.quiet && !is_told => {
+                    is_told = true;
+                    complain(format_args!("{subject}: waiting for {awaited}"));
+                }
+                Timeout::Unreadable(why) if !is_in_outage => {
+                    complain(format_args!("{why}; still waiting"));
+                }
+                Timeout::Pending(_) | Timeout::Unreadable(_) => {}
+            }
+            is_in_outage = matches!(state, Timeout::Unreadable(_));
+            thread::sleep(POLL_INTERVAL.max(begun.elapsed() / 20));
+        }
+    }
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// As long as an order to move lasts.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_outlasts_failed_reads() {
+        let pending = Ok(ControlFlow::Continue("it".to_owned()));
+        let mut reads = [Err(StoreError::Restless), pending, Ok(ControlFlow::Break(7))].into_iter();
+        assert_eq!(Wait::new(PATIENCE).until("shop", || reads.next().unwrap()), Ok(7));
+    }
+
+    #[test]
+    fn a_wait_ends_at_its_limit_with_the_last_obstacle() {
+        let wait = Wait { quiet: PATIENCE, patience: POLL_INTERVAL };
+        let pending = wait.until::<()>("shop", || Ok(ControlFlow::Continue("it".to_owned())));
+        assert_eq!(pending, Err(Timeout::Pending("it".to_owned())));
+        let unreadable = wait.until::<()>("shop", || Err(StoreError::Restless));
+        assert_eq!(unreadable, Err(Timeout::Unreadable(StoreError::Restless.to_string())));
+    }
+}
