@@ -162,9 +162,18 @@ impl Run {
 
     /// A server that a witness stands in for has failed already, and one more would be too many.
     pub(super) fn await_all_copies(&self) {
+        let servers = self.servers();
+        if servers == self.voters() {
+            return;
+        }
         self.sim.until("no witness stands in for a server", || {
-            let copies = self.sim.leader().and_then(|id| self.sim.status(id)?.witness?.copies);
-            copies.is_none_or(|copies| usize::from(copies) == self.servers().len())
+            let Some(leader) = self.sim.leader().and_then(|id| self.sim.status(id)) else {
+                return false;
+            };
+            // A new leader counts every server, even before they have the entries of earlier terms.
+            let is_in_term = |id| self.sim.status(id).is_some_and(|it| it.last.term == leader.term);
+            let copies = leader.witness.and_then(|it| it.copies).map(usize::from);
+            copies == Some(servers.len()) && servers.iter().copied().all(is_in_term)
         });
     }
 

@@ -109,6 +109,8 @@ fn seeds_that_have_found_faults_in_all_dimensions_keep_every_promise() {
         28_104_828_708,
         28_105_002_459,
         28_105_113_373,
+        28_105_210_566,
+        28_105_214_913,
     ] {
         let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
         assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");
