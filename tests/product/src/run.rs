@@ -62,14 +62,19 @@ pub(crate) struct Run {
     failovers: RefCell<Vec<Range<Duration>>>,
     /// Whether a new epoch is expected.
     may_lose_data: Cell<bool>,
-    /// The epoch of the last cluster that a founder has formed while it was cut off.
-    pub second_cluster: Cell<Option<Epoch>>,
-    /// The latest time at which one of that cluster's datagrams may arrive.
-    pub second_cluster_ends: Cell<Option<Duration>>,
+    /// The last cluster that a founder has formed while it was cut off.
+    pub second_cluster: Cell<Option<SecondCluster>>,
     /// How often the operator has started a new cluster from a survivor or a backup.
     pub rebuilds: Cell<u32>,
     /// Opens the gateway of a node, if clients use one.
     gateways: Option<Gateways>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct SecondCluster {
+    pub epoch: Epoch,
+    /// The latest time at which one of its datagrams may arrive.
+    pub end: Duration,
 }
 
 /// Opens the gateway of the node with this id.
@@ -159,7 +164,6 @@ impl Run {
             failovers: RefCell::default(),
             may_lose_data: Cell::new(false),
             second_cluster: Cell::new(None),
-            second_cluster_ends: Cell::new(None),
             rebuilds: Cell::new(0),
             gateways: None,
             sim,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use coracle::{Condition, Epoch, NodeId};
 use coracle_server::address::encode;
 
-use super::{FIRST_KEY, Run};
+use super::{FIRST_KEY, Run, SecondCluster};
 use coracle_world::{Entry, Exit, Program, Spec};
 
 #[derive(Clone, Copy, Debug)]
@@ -121,8 +121,9 @@ fn start_unheard(run: &Run, id: u32, epoch: Epoch) {
         run.sim.sleep(run.plan.election());
     }
     run.sim.until("the founder leads", is_leading);
-    run.second_cluster.set(run.sim.status(id).map(|it| it.epoch));
-    run.second_cluster_ends.set(Some(Duration::MAX));
+    let second = run.sim.status(id).expect("it runs").epoch;
+    let set_end = |end| run.second_cluster.set(Some(SecondCluster { epoch: second, end }));
+    set_end(Duration::MAX);
     run.sim.heal();
     let has_stopped =
         || matches!(run.sim.exit(id), Some(Exit::Failed(why)) if why.contains("second cluster"));
@@ -135,7 +136,7 @@ fn start_unheard(run: &Run, id: u32, epoch: Epoch) {
     if !has_stopped() || !run.sim.has_stored(id) {
         run.sim.fail("a second cluster starts again by itself, or has lost its data");
     }
-    run.second_cluster_ends.set(Some(run.sim.last_arrival().max(run.sim.now())));
+    set_end(run.sim.last_arrival().max(run.sim.now()));
     run.sim.wipe(id);
 }
 

@@ -31,7 +31,7 @@ pub(crate) fn contend(run: &Run) {
                 LockStatus::Held(held) if !job.is_zero() => {
                     // A second cluster knows nothing of the first one's locks.
                     granted_in = granted_in.or(driver.epoch());
-                    if run.second_cluster.get().is_none_or(|it| granted_in != Some(it)) {
+                    if run.second_cluster.get().is_none_or(|it| granted_in != Some(it.epoch)) {
                         claim(run, host, held);
                     }
                     job = job.saturating_sub(delay);
@@ -40,7 +40,7 @@ pub(crate) fn contend(run: &Run) {
                     // A holder that meets a second cluster gives up a lock that the first one still
                     // keeps for it, so its release takes effect.
                     let is_misled = status == LockStatus::Lost(LossReason::FormedAnew)
-                        && run.second_cluster_ends.get().is_some_and(|end| start <= end);
+                        && run.second_cluster.get().is_some_and(|it| start <= it.end);
                     let releases = is_misled || matches!(status, LockStatus::Held(_));
                     if releases && run.claim.get().host == host {
                         run.claim.set(Claim { until: Duration::ZERO, ..run.claim.get() });
