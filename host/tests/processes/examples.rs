@@ -144,7 +144,9 @@ impl Shell {
             self.background = None;
         }
         let mut lines = self.run(&step.typed);
-        if OBSERVATIONS.iter().any(|command| step.typed.starts_with(command)) {
+        // A command with its own time limit shows a failure, and gets no second chance.
+        let is_observation = OBSERVATIONS.iter().any(|command| step.typed.starts_with(command));
+        if is_observation && !step.typed.contains("--timeout") {
             eventually(|| {
                 if !is_as_said(step, &lines) {
                     lines = self.run(&step.typed);
