@@ -171,6 +171,9 @@ fn does_and_prints_the_same(page: &Path) {
     // This node is expected to lead throughout.
     let leader = format!("3=127.0.0.1:{} --data-dir {}/1", ports[2], folder.path());
     let text = text.replace(&leader, &format!("{leader} {}", CALM.join(" ")));
+    // This witness is expected to keep its leader, so it gets the election timeout of its servers.
+    let witness = format!("node --config-file {}/w/coracle.toml", folder.path());
+    let text = text.replace(&witness, &format!("{witness} --election 1500ms..2s"));
     // This lock is expected to last, but a busy machine can take seconds to start its command.
     let text = text.replace("--ttl 3s --on-gain", "--ttl 10s --on-gain");
     // A transfer to the leader is refused, and any node may have been elected first.
