@@ -8,7 +8,7 @@ use coracle::{
     Address, Destination, ENVELOPE_BYTES, ENVELOPE_FRONT, Envelope, MEETING_BYTES, NodeId, Opened,
     Refused, Ticks,
 };
-use log::warn;
+use log::{debug, warn};
 
 use crate::datagram::Endpoint;
 use crate::keys::keyring::Keyring;
@@ -190,6 +190,7 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
     ) -> Result<Option<usize>, Refused> {
         self.pass_time(now);
         if self.waiting.iter().any(|waiting| waiting.is_answered_by_another(datagram)) {
+            debug!("a handshake from {from} is dropped: another member was expected there");
             return Ok(None);
         }
         let opened = self.envelope.open(from.remote, datagram);
@@ -240,41 +241,20 @@ mod tests {
     use super::*;
     use crate::address::loopback;
 
-    /// Whether a new client's first datagram reaches the member.
-    fn is_served(member: &mut Sealing<2>, keys: &Keyring, port: u16, now: Ticks) -> bool {
-        let mut client = ClientSealing::new(keys, None, Ticks(0)).unwrap();
-        let (server, own) = (loopback(1).into(), loopback(port).into());
+    /// Sends a datagram from this port, and completes the handshake. Returns whether `receiver` has
+    /// opened the datagram.
+    fn exchange<const CLIENTS: usize>(
+        (sender, port): (&mut Sealing<CLIENTS>, u16),
+        (receiver, id): (&mut Sealing<2>, Option<NodeId>),
+        datagram: &[u8],
+        now: Ticks,
+    ) -> bool {
+        let (at, from) = (loopback(1).into(), loopback(port).into());
         let (mut sent, mut answers) = (Vec::new(), Vec::<Vec<u8>>::new());
-        let mut asker = crate::platform::client(&[crate::address::server(loopback(1))]).unwrap();
-        asker.status(None).unwrap();
-        let buffer = &mut [0; 1500];
-        let Some(coracle::ClientEvent::Send { datagram, .. }) = asker.poll(buffer) else {
-            panic!()
-        };
-        client.send(Addressee { id: None, at: server }, datagram, now, &mut |_, it| {
-            sent.push(it.to_vec());
-        });
+        sender.send(Addressee { id, at }, datagram, now, &mut |_, it| sent.push(it.to_vec()));
         while !sent.is_empty() {
             let answer = &mut |_, it: &[u8]| answers.push(it.to_vec());
-            if let Ok(Some(_)) = member.open(own, &mut sent.remove(0), now, answer) {
-                return true;
-            }
-            for mut answer in answers.drain(..) {
-                client.open(server, &mut answer, now, &mut |_, it| sent.push(it.to_vec())).unwrap();
-            }
-        }
-        false
-    }
-
-    /// Sends to the member `id` at the address of `receiver`. Returns whether that has opened it.
-    fn deliver(sender: &mut Sealing<2>, id: u32, receiver: &mut Sealing<2>) -> bool {
-        let (at, now) = (loopback(1).into(), Ticks(1));
-        let (mut sent, mut answers) = (Vec::new(), Vec::<Vec<u8>>::new());
-        let to = Addressee { id: Some(NodeId(id)), at };
-        sender.send(to, b"text", now, &mut |_, it| sent.push(it.to_vec()));
-        while !sent.is_empty() {
-            let answer = &mut |_, it: &[u8]| answers.push(it.to_vec());
-            if let Ok(Some(_)) = receiver.open(at, &mut sent.remove(0), now, answer) {
+            if let Ok(Some(_)) = receiver.open(from, &mut sent.remove(0), now, answer) {
                 return true;
             }
             for mut answer in answers.drain(..) {
@@ -282,6 +262,23 @@ mod tests {
             }
         }
         false
+    }
+
+    /// Whether a new client's first datagram reaches the member.
+    fn is_served(member: &mut Sealing<2>, keys: &Keyring, port: u16, now: Ticks) -> bool {
+        let mut client = ClientSealing::new(keys, None, Ticks(0)).unwrap();
+        let mut asker = crate::platform::client(&[crate::address::server(loopback(1))]).unwrap();
+        asker.status(None).unwrap();
+        let buffer = &mut [0; 1500];
+        let Some(coracle::ClientEvent::Send { datagram, .. }) = asker.poll(buffer) else {
+            panic!()
+        };
+        exchange((&mut client, port), (member, None), datagram, now)
+    }
+
+    /// Sends to the member `id` at the address of `receiver`. Returns whether that has opened it.
+    fn deliver(sender: &mut Sealing<2>, id: u32, receiver: &mut Sealing<2>) -> bool {
+        exchange((sender, 2), (receiver, Some(NodeId(id))), b"text", Ticks(1))
     }
 
     #[test]
