@@ -20,7 +20,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use coracle::{Address, Dropped, Epoch, Index, NodeId, RoleName, Ticks};
 use coracle_disk::News;
-use log::{Level, debug, info, log_enabled};
+use log::{Level, debug, info, log_enabled, warn};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
@@ -260,8 +260,24 @@ impl<M: ThreadMachine> Member<M> {
     fn set_time(&mut self, now: Ticks) {
         self.node.storage_mut().tick(now);
         let elapsed = self.node_clock.count(&self.node, now.since(self.now));
+        if elapsed >= SHORTEST_STALL {
+            self.warn_if_stalled(now);
+        }
         self.node.tick(elapsed);
         self.now = now;
+    }
+
+    /// Logs a delay that may cause an election. Nothing else would explain that election.
+    #[cold]
+    fn warn_if_stalled(&self, now: Ticks) {
+        let late = now.since(self.deadline().unwrap_or(now));
+        if late >= SHORTEST_STALL && late.times(2) >= self.settings.timing.election_min {
+            warn!(
+                "Node {} was stalled for {}: its machine was paused or overloaded, or a task blocked it",
+                self.roster.id,
+                journal::seconds(late)
+            );
+        }
     }
 
     /// Handles a datagram that was received at `now`. A sealed one is decrypted in place.
@@ -439,7 +455,7 @@ impl<M: ThreadMachine> Member<M> {
     /// Logs what has changed. It has no effect on the protocol.
     #[cold]
     fn update_journal(&mut self) {
-        self.journal.update(&self.node, &self.roster, self.now);
+        self.journal.update(&self.node, &self.roster, &self.contacts, self.now);
         self.paths.update(&self.node, self.now);
         self.membership.update(&self.node);
     }
@@ -450,6 +466,9 @@ impl<M: ThreadMachine> Member<M> {
         self.membership = Membership::default();
     }
 }
+
+/// Shorter delays are common on a busy machine, and are not logged.
+const SHORTEST_STALL: Ticks = Ticks(1_000_000);
 
 #[cold]
 fn log_dropped(from: Endpoint, why: Dropped) {

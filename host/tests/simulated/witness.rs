@@ -1,7 +1,7 @@
 //! Two servers and a witness: a voter without data.
 
 use crate::simulated::kit::{
-    Cluster, Process, WITNESS, await_health, base_port, client, eventually, run,
+    Cluster, Process, WITNESS, await_health, base_port, client, eventually, free_ports, run,
 };
 
 #[test]
@@ -111,4 +111,21 @@ fn a_witness_leads_to_the_members_when_it_is_named_after_dead_servers() {
     let team = Cluster::with_witness(&[]).spare(3);
     let servers = [3, 4, 5, 2].map(|index| team.server(index)).join(",");
     await_health(&servers, 0, "OK: 3 of 3 voters up");
+}
+
+#[test]
+fn a_server_that_has_moved_is_missed_at_its_new_address() {
+    let mut team = Cluster::with_witness(&[]);
+    let (leader, [port]) = (team.leader(), free_ports());
+    let other = 1 - leader;
+    team[other].kill();
+    let (old, new) = (team.server(other), format!("127.0.0.1:{port}"));
+    let words: Vec<_> = team.arguments(other).iter().map(|it| it.replace(&old, &new)).collect();
+    let mut moved = Process::start(&words);
+    let name = format!("node {}", team.id(other));
+    await_health(&team.server(leader), 0, &format!("{name} at {new}: follower"));
+    moved.kill();
+    team[leader].expect_error(&format!("takes {name} ({new}) for gone"));
+    team[WITNESS].kill();
+    team[leader].expect_error(&format!("no answer from {} ({new})", team.id(other)));
 }

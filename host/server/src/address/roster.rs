@@ -125,7 +125,15 @@ impl Roster {
 
     /// Formats a node for messages: its id, and its address unless the id implies it.
     pub fn name(&self, id: NodeId) -> String {
-        match (self.naming, self.address(id)) {
+        self.name_at(id, self.address(id))
+    }
+
+    /// Like [`name`](Self::name), for a node that is now at this address.
+    pub(crate) fn name_at(&self, id: NodeId, address: Option<SocketAddr>) -> String {
+        match (self.naming, address) {
+            (Naming::Port, Some(address)) if self.address(id) != Some(address) => {
+                format!("{id} ({address})")
+            }
             (Naming::Id, Some(address)) => format!("{id} ({address})"),
             (Naming::Id, None) | (Naming::Port, _) => id.to_string(),
         }

@@ -15,10 +15,11 @@ mod tail;
 mod unsaved;
 
 use coracle::{
-    Condition, Counters, Index, LONG_LEVEL, NodeId, RoleName, StateMachine, Storage, Ticks,
+    Condition, Counters, Index, LONG_LEVEL, Member, NodeId, RoleName, StateMachine, Storage, Ticks,
 };
 use log::{Level, debug, error, info, log, log_enabled, warn};
 
+use super::Contacts;
 use crate::address::from_here;
 use crate::address::roster::Roster;
 use crate::datagram::filter::Way;
@@ -36,6 +37,9 @@ use repeated::Repeated;
 use silence::Silence;
 use tail::Tail;
 use unsaved::Unsaved;
+
+/// Formats another member for messages.
+type Name<'a> = &'a dyn Fn(&Member) -> String;
 
 /// Logs the changes since its last update.
 ///
@@ -136,18 +140,25 @@ impl Journal {
         &mut self,
         node: &HostNode<M>,
         roster: &Roster,
+        contacts: &Contacts,
         to: NodeId,
         datagram: &[u8],
         now: Ticks,
     ) {
         if log_enabled!(Level::Debug) {
-            self.update(node, roster, now);
+            self.update(node, roster, contacts, now);
             self.messages.tell(node, (Way::Out, to), datagram, now);
         }
     }
 
     /// Logs what has changed.
-    pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, roster: &Roster, now: Ticks) {
+    pub fn update<M: StateMachine>(
+        &mut self,
+        node: &HostNode<M>,
+        roster: &Roster,
+        contacts: &Contacts,
+        now: Ticks,
+    ) {
         let raft = node.raft();
         let id = raft.member().id;
         if log_enabled!(Level::Info) {
@@ -168,13 +179,18 @@ impl Journal {
             info!("Node {id} is {role} in term {}", raft.term());
             self.role = Some(role);
         }
+        // A member may have moved since the options were written.
+        let name = |member: &Member| {
+            let id = member.member.id;
+            roster.name_at(id, contacts.locate(id, &member.address).map(|at| at.remote))
+        };
         if self.outside.update(node, now) {
             self.silence = Silence::default();
         } else {
-            self.silence.update(node, roster, now);
+            self.silence.update(node, &name, now);
         }
         self.forgetful.update(node, roster);
-        self.copies.update(node, roster);
+        self.copies.update(node, &name);
         self.alarms.update(node);
         let condition = raft.condition();
         // A leader or a ready member lacks no entries: it waits for a configuration to be committed.
@@ -350,7 +366,7 @@ fn tell_condition<M: StateMachine>(node: &HostNode<M>, roster: &Roster, conditio
         Condition::CatchingUp => info!("Node {id} is catching up"),
         Condition::Ready => info!("Node {id} is ready"),
         Condition::Hopeless
-            if node.raft().configuration().members.iter().any(coracle::Member::is_witness) =>
+            if node.raft().configuration().members.iter().any(Member::is_witness) =>
         {
             warn!(
                 "Node {id} cannot find a majority: too many voters have lost their data, or are \
@@ -384,7 +400,7 @@ fn tell_condition<M: StateMachine>(node: &HostNode<M>, roster: &Roster, conditio
 
 const HANDS_OVER: &str = ", and hands over if it leads and another member can write";
 
-fn seconds(span: Ticks) -> String {
+pub fn seconds(span: Ticks) -> String {
     format!("{:.1} s", std::time::Duration::from_micros(span.0).as_secs_f64())
 }
 

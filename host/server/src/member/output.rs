@@ -62,7 +62,14 @@ impl<M: ThreadMachine> Member<M> {
                 Some(Event::Send { to: Destination::Peer(id, address), datagram }) => {
                     let is_whole = !self.node.storage_mut().take_missing();
                     if is_whole && let Some(at) = self.contacts.locate(id, &address) {
-                        self.journal.on_sent(&self.node, &self.roster, id, datagram, now);
+                        self.journal.on_sent(
+                            &self.node,
+                            &self.roster,
+                            &self.contacts,
+                            id,
+                            datagram,
+                            now,
+                        );
                         self.port.send(Addressee { id: Some(id), at }, datagram, now, out);
                     }
                     // Peers wait neither for a follower's state machine, nor for a leader's writer

@@ -2,10 +2,10 @@
 
 use std::cmp::Reverse;
 
-use coracle::{PeerStatus, StateMachine};
+use coracle::StateMachine;
 use log::warn;
 
-use crate::address::roster::Roster;
+use super::Name;
 use crate::platform::HostNode;
 
 /// The number of missing servers that was last logged.
@@ -16,7 +16,7 @@ pub struct Copies {
 
 impl Copies {
     /// Logs a change. Only a leader with a witness knows the number.
-    pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, roster: &Roster) {
+    pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, name: Name<'_>) {
         let raft = node.raft();
         let Some(copies) = raft.copies() else {
             self.gone = 0;
@@ -44,23 +44,20 @@ impl Copies {
             ),
             false => format!("from now on new commands have {}, until it is back", some(copies)),
         };
-        warn!("Node {id} takes {} for gone: {then}", names(node, roster, gone));
+        warn!("Node {id} takes {} for gone: {then}", names(node, name, gone));
     }
 }
 
 /// Names the missing servers: those with the shortest logs, and among them the longest silent.
-fn names<M: StateMachine>(node: &HostNode<M>, roster: &Roster, gone: usize) -> String {
+fn names<M: StateMachine>(node: &HostNode<M>, name: Name<'_>, gone: usize) -> String {
     let configuration = node.raft().configuration();
-    let is_server = |peer: &PeerStatus| {
-        let named = configuration.find(peer.member);
-        named.is_some_and(|it| !it.is_witness() && it.part.is_in_new_half())
-    };
-    let peers = node.raft().peers().filter(is_server);
-    let mut peers: Vec<_> = peers
-        .map(|it| (it.progress.map(|now| (now.matched, Reverse(now.silent_for))), it.member.id))
-        .collect();
-    peers.sort_unstable();
-    let names: Vec<String> = peers.iter().take(gone).map(|(_, id)| roster.name(*id)).collect();
+    let peers = node.raft().peers().filter_map(|it| Some((configuration.find(it.member)?, it)));
+    let mut servers: Vec<_> =
+        peers.filter(|(it, _)| !it.is_witness() && it.part.is_in_new_half()).collect();
+    servers.sort_by_key(|(_, it)| {
+        (it.progress.map(|now| (now.matched, Reverse(now.silent_for))), it.member.id)
+    });
+    let names: Vec<String> = servers.iter().take(gone).map(|(member, _)| name(member)).collect();
     format!("node {}", names.join(" and node "))
 }
 

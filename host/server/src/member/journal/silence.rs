@@ -3,8 +3,7 @@
 use coracle::{Condition, Configuration, Counters, NodeId, StateMachine, Term, Ticks};
 use log::warn;
 
-use crate::address::place;
-use crate::address::roster::Roster;
+use super::Name;
 use crate::limits::MAX_NODES;
 use crate::platform::HostNode;
 
@@ -28,7 +27,7 @@ struct Search {
 
 impl Silence {
     /// Updates the state of a listed member.
-    pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, roster: &Roster, now: Ticks) {
+    pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, name: Name<'_>, now: Ticks) {
         let raft = node.raft();
         let id = raft.member().id;
         if let Some(leader) = raft.leader() {
@@ -51,7 +50,7 @@ impl Silence {
         if !is_lost && search.is_due(now) {
             search.told = Some(now);
             let span = std::time::Duration::from_micros(now.since(search.since).0).as_secs_f64();
-            let why = reason(id, raft.configuration(), &search.answered, roster);
+            let why = reason(id, raft.configuration(), &search.answered, name);
             warn!("Node {id} has had no leader for {span:.1} s: {why}");
         }
     }
@@ -85,22 +84,14 @@ fn reason<const N: usize>(
     own: NodeId,
     configuration: &Configuration<N>,
     answered: &[NodeId],
-    roster: &Roster,
+    name: Name<'_>,
 ) -> String {
     let members = configuration.members.iter();
     let voters = members.filter(|member| member.part.is_in_new_half());
     let is_silent = |id: NodeId| id != own && !answered.contains(&id);
     let count = voters.clone().count();
-    let silent: Vec<String> = voters
-        .filter(|member| is_silent(member.member.id))
-        .map(|member| {
-            let id = member.member.id;
-            match (roster.address(id), place(&member.address)) {
-                (None, Some(address)) => format!("{id} ({address})"),
-                (Some(_), _) | (None, None) => roster.name(id),
-            }
-        })
-        .collect();
+    let silent: Vec<String> =
+        voters.filter(|member| is_silent(member.member.id)).map(name).collect();
     let names = silent.join(", ");
     if 2 * (count - silent.len()) > count {
         let but = if silent.is_empty() { String::new() } else { format!(", but for {names}") };
@@ -128,8 +119,7 @@ mod tests {
             configuration.members.push(member).unwrap();
         }
         let answered: Vec<NodeId> = answered.iter().copied().map(NodeId).collect();
-        let roster = Roster::of_ports(8001, &[8002, 8003]);
-        reason(NodeId(8001), &configuration, &answered, &roster)
+        reason(NodeId(8001), &configuration, &answered, &|it| it.member.id.to_string())
     }
 
     #[test]
