@@ -23,7 +23,7 @@ pub struct HealthArguments {
     /// Print one JSON object on one line
     #[arg(long)]
     json: bool,
-    /// How long to wait for each answer
+    /// How long to wait for each answer, and for an election to end
     #[arg(long, value_name = "TIME", default_value = "2s")]
     timeout: Span,
 }

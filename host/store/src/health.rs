@@ -131,10 +131,11 @@ pub struct Problem {
 
 /// Examines the cluster of this client. It changes nothing, and a client key is enough.
 ///
-/// Each of a few steps waits at most `limit`, which becomes the session's time limit.
+/// Each of a few steps waits at most `limit`, which becomes the session's time limit. One of them
+/// waits for an election in progress.
 pub fn check(client: &mut Client, limit: Duration) -> Health {
     client.session().limit(limit);
-    let observed = match observe(client.session(), limit) {
+    let observed = match observe_after_election(client.session(), limit) {
         Ok(observed) => observed,
         Err(failure) => return Health::unknown(failure.why()),
     };
@@ -184,6 +185,17 @@ fn resources(session: &Session, at: SocketAddr, limit: Duration) -> Result<Resou
     let mut session = another(session, &[server(at)])?;
     session.limit(limit);
     Client::new(session).resources()
+}
+
+/// Clients wait for an election too, so one that ends within `limit` is no outage.
+fn observe_after_election(session: &mut Session, limit: Duration) -> Result<Observed, Failure> {
+    let mut observed = observe(session, limit)?;
+    let deadline = session.now().saturating_add(limit);
+    while observed.is_electing() && session.now() < deadline {
+        session.sleep(POLL_INTERVAL);
+        observed = observe(session, limit)?;
+    }
+    Ok(observed)
 }
 
 fn observe(session: &mut Session, limit: Duration) -> Result<Observed, Failure> {
@@ -274,6 +286,8 @@ impl Problem {
         Self { node: Some(id), text: format!("node {id}{}", self.text), ..self }
     }
 }
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,11 @@
 //! `coracle health`.
 
-use crate::simulated::kit::{Cluster, Process, await_health, eventually, free_ports, run};
+use std::time::Duration;
+
+use rustix::process::Signal;
+
+use crate::os::thread::sleep;
+use crate::simulated::kit::{CALM, Cluster, Process, await_health, eventually, free_ports, run};
 
 #[test]
 fn the_exit_status_follows_the_members_as_they_die() {
@@ -22,6 +27,35 @@ fn the_exit_status_follows_the_members_as_they_die() {
     await_health(&servers, 2, "\nCRITICAL: commands and reads fail: no majority");
     trio[0].kill();
     await_health(&servers, 3, "\nUNKNOWN: no server answered");
+}
+
+/// The leader steps down at once, and the others have timed out, so nobody knows a leader.
+fn stall(trio: &Cluster, duration: Duration) {
+    trio.signal(&[0, 1, 2], Signal::STOP);
+    sleep(duration);
+    trio.signal(&[0, 1, 2], Signal::CONT);
+}
+
+#[test]
+fn an_election_after_a_stall_is_awaited_and_the_log_explains_it() {
+    let mut trio = Cluster::of(3).witness().with(CALM).form();
+    await_health(&trio.servers(), 0, "survives 1 more failure\n");
+    stall(&trio, Duration::from_millis(700));
+    await_health(&trio.servers(), 0, "survives 1 more failure\n");
+    assert!(trio.processes().all(|node| !node.errors().contains("stalled")));
+
+    // Only the leader can be elected again, and it waits for its election timeout.
+    let leader = trio.leader();
+    trio[1 - leader].kill();
+    trio.start_with(1 - leader, &["--never-lead"]);
+    await_health(&trio.servers(), 0, "survives 1 more failure\n");
+    stall(&trio, Duration::from_secs(3));
+    let health = |timeout| run(&["health", "--timeout", timeout, "--servers", &trio.servers()]);
+    let hasty = health("200ms");
+    assert!(hasty.output.starts_with("CRITICAL: 3 of 3 voters up, no leader\n"), "{hasty:?}");
+    let patient = health("10s");
+    assert!(patient.output.contains("is the Raft leader"), "{patient:?}");
+    trio[leader].expect_error(" was stalled for ");
 }
 
 #[test]

@@ -24,7 +24,25 @@ impl Observed {
     pub fn leader(&self) -> Option<&Status> {
         let members = self.members.iter().filter_map(|member| self.status_of(member));
         let rank = |it: &&Status| (it.term, it.role == RoleName::Leader, it.upgrade.is_some());
-        members.filter(|status| status.leader.is_some()).max_by_key(rank)
+        members.filter(|it| it.leader.is_some() && !self.has_lost_leader(it)).max_by_key(rank)
+    }
+
+    /// Whether the node that this one follows has stepped down. A follower learns that late.
+    fn has_lost_leader(&self, follower: &Status) -> bool {
+        let mut members = self.members.iter().filter_map(|member| self.status_of(member));
+        members.any(|it| {
+            follower.leader == Some(it.member.id)
+                && it.term >= follower.term
+                && it.role != RoleName::Leader
+        })
+    }
+
+    /// Whether there is no leader, although nothing is known to prevent one.
+    pub fn is_electing(&self) -> bool {
+        let cause = Cause::of(&self.members, &self.statuses);
+        self.leader().is_none()
+            && !self.statuses.is_empty()
+            && matches!(cause, None | Some(Cause::NoLeader))
     }
 
     pub fn judge(&self) -> Health {

@@ -74,6 +74,21 @@ fn each_dead_voter_lowers_the_number_of_failures_survived() {
 }
 
 #[test]
+fn followers_of_a_leader_that_has_stepped_down_have_no_leader() {
+    let verdict = judged(3, |it| {
+        assert!(!it.is_electing());
+        (it.statuses[0].role, it.statuses[0].leader) = (RoleName::Follower, None);
+        assert!(it.is_electing());
+    });
+    assert_eq!(verdict, "CRITICAL 0 no_leader");
+    let without_majority = judged(3, |it| {
+        it.statuses = vec![Status { leader: None, ..status(2) }];
+        assert!(!it.is_electing());
+    });
+    assert_eq!(without_majority, "CRITICAL 0 no_leader member_down member_down");
+}
+
+#[test]
 fn a_member_that_only_the_leader_reaches_is_up() {
     let peer = |id, silent_for| {
         let (matched, next, silent_for) = (Index(9), Index(10), Ticks(silent_for));
