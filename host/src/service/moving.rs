@@ -8,7 +8,7 @@ use std::time::Duration;
 use coracle_service::{Health, State, Summary, View, changes};
 use coracle_store::Client;
 
-use super::wait::Wait;
+use super::wait::{Timeout, Wait};
 use super::{UNKNOWN, commit, connect, list};
 use crate::print::{complain, failed, give, give_done};
 use crate::servers::ServersArguments;
@@ -29,9 +29,17 @@ pub fn run(name: &str, to: Option<&str>, servers: &ServersArguments) -> io::Resu
         return Ok(status);
     }
     let earlier = view.reports.values().map(|report| report.token).max().unwrap_or(0);
-    let Some(outcome) = wait(&mut client, name, to, earlier) else {
-        complain(format_args!("error: {name} is not on {to} yet: see `coracle service list`"));
-        return Ok(ExitCode::from(UNKNOWN));
+    let outcome = match wait(&mut client, name, to, earlier) {
+        Ok(outcome) => outcome,
+        Err(timeout) => {
+            complain(match timeout {
+                Timeout::Pending(_) => {
+                    format!("error: {name} is not on {to} yet: see `coracle service list`")
+                }
+                Timeout::Unreadable(why) => format!("error: {name} may not be on {to} yet: {why}"),
+            });
+            return Ok(ExitCode::from(UNKNOWN));
+        }
     };
     if let Err(why) = client.change(&changes::order(name, None)) {
         log::warn!("the order to move {name} is left to expire: {why}");
@@ -62,8 +70,13 @@ fn target<'a>(name: &str, view: &'a View, to: Option<&'a str>) -> Result<&'a str
 }
 
 /// Waits until the target has run the service or given up. Its turn has a token above `earlier`.
-fn wait(client: &mut Client, name: &str, to: &str, earlier: u64) -> Option<Result<(), String>> {
-    let waited = Wait::new(Duration::from_secs(2)).until(name, || {
+fn wait(
+    client: &mut Client,
+    name: &str,
+    to: &str,
+    earlier: u64,
+) -> Result<Result<(), String>, Timeout> {
+    Wait::new(Duration::from_secs(2)).until(name, || {
         let view = View::read(client, name)?;
         let turn = view.reports.get(to).filter(|report| report.token > earlier);
         if let Some(why) = turn.and_then(|report| report.left.clone()) {
@@ -77,6 +90,5 @@ fn wait(client: &mut Client, name: &str, to: &str, earlier: u64) -> Option<Resul
             return Ok(Break(Err("it is no longer ready".to_owned())));
         }
         Ok(Continue(format!("it to stop, and to start on {to}")))
-    });
-    waited.ok()
+    })
 }

@@ -20,7 +20,7 @@ pub struct Wait {
 pub enum Timeout {
     /// This has not happened yet.
     Pending(String),
-    /// The last read has failed for this reason.
+    /// The last read has failed for this reason. Only an outage is waited out.
     Unreadable(String),
 }
 
@@ -33,7 +33,16 @@ impl Wait {
     pub fn until<T>(
         &self,
         subject: &str,
+        look: impl FnMut() -> Result<ControlFlow<T, String>, StoreError>,
+    ) -> Result<T, Timeout> {
+        self.run(subject, look, complain)
+    }
+
+    fn run<T>(
+        &self,
+        subject: &str,
         mut look: impl FnMut() -> Result<ControlFlow<T, String>, StoreError>,
+        mut tell: impl FnMut(String),
     ) -> Result<T, Timeout> {
         let (begun, mut is_told, mut is_in_outage) = (Instant::now(), false, false);
         loop {
@@ -41,38 +50,53 @@ impl Wait {
                 Ok(ControlFlow::Break(result)) => return Ok(result),
                 Ok(ControlFlow::Continue(awaited)) => Timeout::Pending(awaited),
                 Err(StoreError::Failure(failure)) => Timeout::Unreadable(failure.why()),
-                Err(error) => Timeout::Unreadable(error.to_string()),
+                Err(error @ StoreError::Restless) => Timeout::Unreadable(error.to_string()),
+                Err(error) => return Err(Timeout::Unreadable(error.to_string())),
             };
             match &state {
                 _ if begun.elapsed() > self.patience => return Err(state),
                 Timeout::Pending(awaited) if begun.elapsed() > self.quiet && !is_told => {
                     is_told = true;
-                    complain(format_args!("{subject}: waiting for {awaited}"));
+                    tell(format!("{subject}: waiting for {awaited}"));
                 }
                 Timeout::Unreadable(why) if !is_in_outage => {
-                    complain(format_args!("{why}; still waiting"));
+                    tell(format!("{why}; still waiting"));
                 }
                 Timeout::Pending(_) | Timeout::Unreadable(_) => {}
             }
             is_in_outage = matches!(state, Timeout::Unreadable(_));
-            thread::sleep(POLL_INTERVAL.max(begun.elapsed() / 20));
+            thread::sleep((begun.elapsed() / 20).clamp(POLL_INTERVAL, LONGEST_INTERVAL));
         }
     }
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const LONGEST_INTERVAL: Duration = Duration::from_millis(500);
 /// As long as an order to move lasts.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 #[cfg(test)]
 mod tests {
+    use coracle_server::Failure;
+
     use super::*;
 
     #[test]
-    fn a_wait_outlasts_failed_reads() {
-        let pending = Ok(ControlFlow::Continue("it".to_owned()));
-        let mut reads = [Err(StoreError::Restless), pending, Ok(ControlFlow::Break(7))].into_iter();
-        assert_eq!(Wait::new(PATIENCE).until("shop", || reads.next().unwrap()), Ok(7));
+    fn a_wait_outlasts_outages_and_reports_each_once() {
+        let outage = |why: &str| Err(StoreError::Failure(Failure::Unknown(why.to_owned())));
+        let (pending, done) = (ControlFlow::Continue("it".to_owned()), ControlFlow::Break(7));
+        let mut reads = [outage("a"), outage("b"), Ok(pending), outage("c"), Ok(done)].into_iter();
+        let mut told = Vec::new();
+        let result = Wait::new(PATIENCE).run("shop", || reads.next().unwrap(), |it| told.push(it));
+        assert_eq!(result, Ok(7));
+        assert_eq!(told, ["a; still waiting", "c; still waiting"]);
+    }
+
+    #[test]
+    fn a_wait_ends_at_once_on_an_error_that_lasts() {
+        let mut reads = [Err(StoreError::OldMember)].into_iter();
+        let result = Wait::new(PATIENCE).until::<()>("shop", || reads.next().unwrap());
+        assert_eq!(result, Err(Timeout::Unreadable(StoreError::OldMember.to_string())));
     }
 
     #[test]
