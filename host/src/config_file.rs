@@ -17,6 +17,7 @@ pub use crate::machines::Machine;
 use crate::machines::cache;
 use crate::os::env;
 use crate::os::sync::OnceLock;
+use crate::systemd::quote;
 use crate::toml_file::{Source, suggest};
 use crate::{files, key};
 use options::NodeOption;
@@ -116,6 +117,12 @@ impl ConfigFile {
         let machines = self.machines();
         let found = machines.iter().find(|machine| machine.name == name).cloned();
         found.ok_or_else(|| unknown_machine(name, &machines))
+    }
+
+    /// What a suggested command needs to find this file: nothing, or a space and `--config-file`.
+    pub fn flag(&self) -> String {
+        let named = named().filter(|path| !path.as_os_str().is_empty());
+        named.map(|_| format!(" --config-file {}", quote(&self.path))).unwrap_or_default()
     }
 
     /// The names of the machines, by id.

@@ -47,7 +47,8 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
         }
         site.save(&spec)?;
         let path = site.path();
-        let hint = format!("start its agent with `coracle service run {name}`");
+        let hint =
+            format!("start its agent with `coracle service run {name}{}`", site.config.flag());
         return Ok(give_done(&format_args!("{name}: defined in {}; {hint}", path.display())));
     };
     define(&systemd, &site, &spec, is_changed)?;

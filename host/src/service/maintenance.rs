@@ -149,7 +149,11 @@ fn await_handover(client: &mut Client, machine: &str) -> Result<(), u8> {
     for name in staying.keys() {
         complain(format_args!("{name}: stays on {machine} until another machine can take it"));
     }
-    if staying.is_empty() { Ok(()) } else { Err(STAYS) }
+    if staying.is_empty() {
+        return Ok(());
+    }
+    complain(format_args!("{machine} is in maintenance, but still has services"));
+    Err(STAYS)
 }
 
 /// The same status as for an unmet condition in `coracle client`.

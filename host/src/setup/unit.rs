@@ -10,7 +10,7 @@ use coracle_server::{MemberList, Session};
 
 use super::site::Site;
 use super::{MachineArguments, start_over};
-use crate::config_file::{self, ConfigFile, Machine, SYSTEM_DATA, SYSTEM_FILE};
+use crate::config_file::{ConfigFile, Machine, SYSTEM_DATA, SYSTEM_FILE};
 use crate::key;
 use crate::print::complain;
 use crate::systemd::{self, Systemd, quote};
@@ -49,12 +49,8 @@ pub fn start(
     restart: bool,
 ) -> io::Result<()> {
     let Some(systemd) = &site.systemd else {
-        let named = config_file::named().filter(|path| !path.as_os_str().is_empty());
-        let flag = named.map(|_| format!(" --config-file {}", quote(&file.path)));
-        complain(format_args!(
-            "Start the node, and keep it running, with: coracle node{}",
-            flag.unwrap_or_default()
-        ));
+        let flag = file.flag();
+        complain(format_args!("Start the node, and keep it running, with: coracle node{flag}"));
         return Ok(());
     };
     site.account()?;

@@ -127,7 +127,8 @@ fn a_service_moves_by_request_for_maintenance_after_crashes_and_at_shutdown() {
     assert_eq!(pair.done("a", &["maintenance", "on"]), "a: in maintenance\n");
     pair.expect(&["running on b", "a: maintenance\n  last move: a: maintenance"]);
     pair.refused("b", &["move", "shop", "a"], "a is not ready: maintenance");
-    assert_eq!(pair.run("b", &["maintenance", "on"]).code, Some(5));
+    let ended = pair.run("b", &["maintenance", "on"]);
+    assert!(ended.code == Some(5) && ended.errors.contains("b is in maintenance"), "{ended:?}");
     let ended = pair.run("b", &["maintenance", "off"]);
     assert!(ended.code == Some(0) && ended.errors.contains("off --machine a`"), "{ended:?}");
     pair.done("b", &["maintenance", "off", "--machine", "a"]);
@@ -304,7 +305,8 @@ fn a_machine_that_fails_its_ready_check_hands_over_only_to_one_that_passes() {
 #[test]
 fn the_default_ttl_follows_the_profile_unless_the_service_exists() {
     let pair = Pair::alone("service-profile");
-    pair.done("a", &["add", "old", "--", "true"]);
+    let hint = format!("`coracle service run old --config-file {}`", pair.path("a/coracle.toml"));
+    assert!(pair.done("a", &["add", "old", "--", "true"]).contains(&hint));
     let text =
         pair.read("a/coracle.toml").replace("[machines]", "[node]\nprofile = 'wan'\n[machines]");
     fs::write(pair.path("a/coracle.toml"), text).unwrap();
