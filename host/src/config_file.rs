@@ -17,7 +17,6 @@ pub use crate::machines::Machine;
 use crate::machines::cache;
 use crate::os::env;
 use crate::os::sync::OnceLock;
-use crate::systemd::quote;
 use crate::toml_file::{Source, suggest};
 use crate::{files, key};
 use options::NodeOption;
@@ -122,7 +121,7 @@ impl ConfigFile {
     /// What a suggested command needs to find this file: nothing, or a space and `--config-file`.
     pub fn flag(&self) -> String {
         let named = named().filter(|path| !path.as_os_str().is_empty());
-        named.map(|_| format!(" --config-file {}", quote(&self.path))).unwrap_or_default()
+        named.map(|_| format!(" --config-file {}", for_shell(&self.path))).unwrap_or_default()
     }
 
     /// The names of the machines, by id.
@@ -210,6 +209,12 @@ pub fn adopted() -> Option<&'static ConfigFile> {
 /// The machines' names in the cluster that this process talks to.
 pub fn adopted_names() -> BTreeMap<NodeId, String> {
     adopted().map(ConfigFile::names).unwrap_or_default()
+}
+
+fn for_shell(path: &Path) -> String {
+    let text = path.display().to_string();
+    let is_plain = text.chars().all(|it| it.is_ascii_alphanumeric() || "/._-".contains(it));
+    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 /// The file that the flag or the environment names. An empty path means no file.

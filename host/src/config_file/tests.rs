@@ -141,3 +141,10 @@ fn the_members_that_the_node_saw_supersede_those_in_the_file() {
     std::fs::write(folder.path().join(".machines"), "[{").unwrap();
     assert_eq!(file.machines(), file.listed);
 }
+
+#[test]
+fn a_suggested_path_survives_the_shell() {
+    let quoted = |path| for_shell(Path::new(path));
+    assert_eq!(quoted("/etc/a-1/coracle.toml"), "/etc/a-1/coracle.toml");
+    assert_eq!(quoted("/ann's $HOME/100%"), r"'/ann'\''s $HOME/100%'");
+}
