@@ -11,7 +11,7 @@ use crate::files;
 use crate::os::env;
 
 /// The service manager of this machine.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Systemd {
     /// Where units are installed.
     directory: PathBuf,

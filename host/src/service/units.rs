@@ -16,6 +16,7 @@ use crate::hold::guard::units::{Escaped, escaped, kill_escaped};
 use crate::systemd::Systemd;
 
 /// The units of a service, and their guard.
+#[derive(Clone)]
 pub struct Units {
     systemd: Systemd,
     service: String,
@@ -134,23 +135,12 @@ impl Units {
 
     /// Stops a unit, for as long as that takes.
     pub fn stop(&self, unit: &str) -> io::Result<()> {
-        let (sender, outcome) = channel();
-        let stopped = thread::scope(|scope| {
-            scope.spawn(move || sender.send(self.systemd.control(&["stop", "--", unit])));
-            let (begun, mut is_hurried) = (Instant::now(), false);
-            loop {
-                match outcome.recv_timeout(STOP_POLL) {
-                    Ok(stopped) => return stopped,
-                    Err(RecvTimeoutError::Timeout) if is_hurried => {}
-                    Err(RecvTimeoutError::Timeout) => {
-                        let warn = |why: &Error| log::warn!("{}: {why}", self.service);
-                        let hurried = self.hurry(unit, begun.elapsed()).inspect_err(warn);
-                        is_hurried = hurried.unwrap_or(false);
-                    }
-                    Err(error) => return Err(Error::other(error)),
-                }
-            }
-        });
+        let (units, name, mut is_early) = (self.clone(), unit.to_owned(), None);
+        let hurry = move |waited| {
+            let warn = |why: &Error| log::warn!("{}: {why}", units.service);
+            units.hurry(&name, waited, &mut is_early).inspect_err(warn).unwrap_or(false)
+        };
+        let stopped = watched(|| self.systemd.control(&["stop", "--", unit]), hurry);
         let Err(error) = stopped else { return Ok(()) };
         // It may not exist.
         if self.show(&[unit.to_owned()], "ActiveState")?.iter().all(|(_, it)| it.is_down()) {
@@ -162,10 +152,20 @@ impl Units {
 
     /// During a shutdown, lets a unit stop out of turn if it would wait for the agent, or has waited
     /// for long. Returns whether it did.
-    fn hurry(&self, unit: &str, waited: Duration) -> io::Result<bool> {
-        let is_due = self.systemd.is_stopping()?
-            && (waited > SHUTDOWN_ORDER
-                || self.predecessors(&agent_unit(&self.service), &[])?.contains(unit));
+    ///
+    /// `is_early` caches whether the unit starts before the agent. Finding that out keeps systemd
+    /// busy for up to seconds, so it is skipped for a unit that is already stopping.
+    fn hurry(&self, unit: &str, waited: Duration, is_early: &mut Option<bool>) -> io::Result<bool> {
+        if !self.systemd.is_stopping()? {
+            return Ok(false);
+        }
+        let has_begun = |it: &Properties| it.is_down() || it.get("ActiveState") == "deactivating";
+        if is_early.is_none()
+            && !self.show(&[unit.to_owned()], "ActiveState")?.iter().all(|(_, it)| has_begun(it))
+        {
+            *is_early = Some(self.predecessors(&agent_unit(&self.service), &[])?.contains(unit));
+        }
+        let is_due = waited > SHUTDOWN_ORDER || *is_early == Some(true);
         if is_due {
             let mode = "--job-mode=ignore-dependencies";
             self.systemd.control(&["stop", "--no-block", mode, "--", unit])?;
@@ -251,6 +251,24 @@ impl Units {
     }
 }
 
+/// Runs `work`, while another thread repeats `watch` until that returns true. A slow `watch` does not
+/// delay the result.
+fn watched<T>(
+    work: impl FnOnce() -> T,
+    mut watch: impl FnMut(Duration) -> bool + Send + 'static,
+) -> T {
+    let ((_running, ended), begun) = (channel::<()>(), Instant::now());
+    let watcher = thread::Builder::new().name("watch".to_owned()).spawn(move || {
+        while ended.recv_timeout(STOP_POLL) == Err(RecvTimeoutError::Timeout)
+            && !watch(begun.elapsed())
+        {}
+    });
+    if let Err(error) = watcher {
+        log::warn!("a stop may hang during a shutdown: {error}");
+    }
+    work()
+}
+
 impl Properties {
     fn parse(text: &str) -> Self {
         let mut all = BTreeMap::<String, String>::new();
@@ -318,3 +336,21 @@ const CONFIRM_PAUSE: Duration = Duration::from_millis(25);
 const STOP_POLL: Duration = Duration::from_millis(250);
 /// How long a unit waits during a shutdown for those that should stop before it.
 const SHUTDOWN_ORDER: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_watcher_does_not_delay_the_result() {
+        let ((begin, begun), (release, released), (end, ended)) = (channel(), channel(), channel());
+        let watch = move |_| {
+            begin.send(()).unwrap();
+            end.send(released.recv_timeout(Duration::from_secs(20))).unwrap();
+            true
+        };
+        assert_eq!(watched(|| begun.recv(), watch), Ok(()));
+        release.send(()).unwrap();
+        assert_eq!(ended.recv(), Ok(Ok(())));
+    }
+}
