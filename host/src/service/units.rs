@@ -81,9 +81,9 @@ impl Units {
     /// `replaced` units comes from an old definition, and does not count.
     pub fn misordered(&self, replaced: &[&str]) -> io::Result<Option<String>> {
         for (place, unit) in self.names.iter().enumerate().rev().skip(1) {
-            let before = self.predecessors(unit, replaced)?;
-            let mut later = self.names[place + 1..].iter().filter(|it| is_ordered(it));
-            if let Some(other) = later.find(|it| before.contains(*it)) {
+            let later = self.names[place + 1..].iter().map(String::as_str);
+            let later: Vec<_> = later.filter(|it| is_ordered(it)).collect();
+            if let Some(other) = self.find_predecessor(unit, &later, replaced)? {
                 return Ok(Some(format!(
                     "systemd starts {other} before {unit}, so this order makes a cycle: give \
                      --unit {other} first"
@@ -153,8 +153,8 @@ impl Units {
     /// During a shutdown, lets a unit stop out of turn if it would wait for the agent, or has waited
     /// for long. Returns whether it did.
     ///
-    /// `is_early` caches whether the unit starts before the agent. Finding that out keeps systemd
-    /// busy for up to seconds, so it is skipped for a unit that is already stopping.
+    /// `is_early` caches whether the unit starts before the agent. That search is costly, so it is
+    /// skipped for a unit that is already stopping.
     fn hurry(&self, unit: &str, waited: Duration, is_early: &mut Option<bool>) -> io::Result<bool> {
         if !self.systemd.is_stopping()? {
             return Ok(false);
@@ -163,7 +163,8 @@ impl Units {
         if is_early.is_none()
             && !self.show(&[unit.to_owned()], "ActiveState")?.iter().all(|(_, it)| has_begun(it))
         {
-            *is_early = Some(self.predecessors(&agent_unit(&self.service), &[])?.contains(unit));
+            let agent = agent_unit(&self.service);
+            *is_early = Some(self.find_predecessor(&agent, &[unit], &[])?.is_some());
         }
         let is_due = waited > SHUTDOWN_ORDER || *is_early == Some(true);
         if is_due {
@@ -220,22 +221,35 @@ impl Units {
             .collect()
     }
 
-    /// All units that are ordered before this one, directly or not. The order between the `ignored`
-    /// ones does not count.
-    fn predecessors(&self, unit: &str, ignored: &[&str]) -> io::Result<BTreeSet<String>> {
-        let (mut all, mut latest) = (BTreeSet::new(), vec![unit.to_owned()]);
-        while !latest.is_empty() {
-            let mut found = Vec::new();
-            for (unit, it) in self.show(&latest, "After")? {
+    /// The first of `candidates` that the search finds to be ordered before this unit, directly or not.
+    /// The order between the `ignored` units does not count.
+    ///
+    /// Each unit that is asked about keeps systemd busy for milliseconds. Targets come first, since
+    /// they are few and most chains pass only through them.
+    fn find_predecessor<'a>(
+        &self,
+        unit: &str,
+        candidates: &[&'a str],
+        ignored: &[&str],
+    ) -> io::Result<Option<&'a str>> {
+        let (mut all, mut pending) = (BTreeSet::new(), vec![unit.to_owned()]);
+        while !pending.is_empty() {
+            let mut next: Vec<_> = pending.extract_if(.., |it| it.ends_with(".target")).collect();
+            if next.is_empty() {
+                next.append(&mut pending);
+            }
+            for (unit, it) in self.show(&next, "After")? {
                 // systemd quotes names with a backslash.
                 let names = it.get("After").split_whitespace();
                 let names = names.map(|name| name.trim_matches('"').replace("\\\\", "\\"));
                 let counts = |name: &str| !ignored.contains(&unit) || !ignored.contains(&name);
-                found.extend(names.filter(|name| counts(name) && all.insert(name.clone())));
+                pending.extend(names.filter(|name| counts(name) && all.insert(name.clone())));
             }
-            latest = found;
+            if let Some(found) = candidates.iter().find(|it| all.contains(**it)) {
+                return Ok(Some(found));
+            }
         }
-        Ok(all)
+        Ok(None)
     }
 
     fn show<'a>(&self, units: &'a [String], names: &str) -> io::Result<Vec<(&'a str, Properties)>> {
