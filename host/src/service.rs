@@ -8,6 +8,7 @@ mod check;
 mod flaws;
 mod install;
 mod interfaces;
+mod jobs;
 mod list;
 mod maintenance;
 mod moving;

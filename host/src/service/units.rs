@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use coracle_service::{Definition, Event};
 
+use super::jobs;
 use super::site::Site;
 use super::unit_files::{agent_unit, guard_unit, is_ordered};
 use crate::hold::guard::units::{Escaped, escaped, kill_escaped};
@@ -135,10 +136,10 @@ impl Units {
 
     /// Stops a unit, for as long as that takes.
     pub fn stop(&self, unit: &str) -> io::Result<()> {
-        let (units, name, mut is_early) = (self.clone(), unit.to_owned(), None);
+        let (units, name) = (self.clone(), unit.to_owned());
         let hurry = move |waited| {
             let warn = |why: &Error| log::warn!("{}: {why}", units.service);
-            units.hurry(&name, waited, &mut is_early).inspect_err(warn).unwrap_or(false)
+            units.hurry(&name, waited).inspect_err(warn).unwrap_or(false)
         };
         let stopped = watched(|| self.systemd.control(&["stop", "--", unit]), hurry);
         let Err(error) = stopped else { return Ok(()) };
@@ -152,21 +153,10 @@ impl Units {
 
     /// During a shutdown, lets a unit stop out of turn if it would wait for the agent, or has waited
     /// for long. Returns whether it did.
-    ///
-    /// `is_early` caches whether the unit starts before the agent. That search is costly, so it is
-    /// skipped for a unit that is already stopping.
-    fn hurry(&self, unit: &str, waited: Duration, is_early: &mut Option<bool>) -> io::Result<bool> {
-        if !self.systemd.is_stopping()? {
-            return Ok(false);
-        }
-        let has_begun = |it: &Properties| it.is_down() || it.get("ActiveState") == "deactivating";
-        if is_early.is_none()
-            && !self.show(&[unit.to_owned()], "ActiveState")?.iter().all(|(_, it)| has_begun(it))
-        {
-            let agent = agent_unit(&self.service);
-            *is_early = Some(self.find_predecessor(&agent, &[unit], &[])?.is_some());
-        }
-        let is_due = waited > SHUTDOWN_ORDER || *is_early == Some(true);
+    fn hurry(&self, unit: &str, waited: Duration) -> io::Result<bool> {
+        let is_due = self.systemd.is_stopping()?
+            && (waited > SHUTDOWN_ORDER
+                || jobs::waits_for(&self.systemd, unit, &agent_unit(&self.service))?);
         if is_due {
             let mode = "--job-mode=ignore-dependencies";
             self.systemd.control(&["stop", "--no-block", mode, "--", unit])?;
