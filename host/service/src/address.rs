@@ -31,9 +31,20 @@ impl Address {
     /// request, or an unsolicited neighbour advertisement.
     #[must_use]
     pub fn announcement(&self, mac: [u8; 6]) -> Vec<u8> {
+        self.frame(mac, OVERRIDE)
+    }
+
+    /// Like [`announcement`](Self::announcement), for an interface that forwards IPv6. Hosts delete
+    /// their routes through a neighbour whose advertisement lacks the router flag.
+    #[must_use]
+    pub fn router_announcement(&self, mac: [u8; 6]) -> Vec<u8> {
+        self.frame(mac, ROUTER | OVERRIDE)
+    }
+
+    fn frame(&self, mac: [u8; 6], flags: u8) -> Vec<u8> {
         match self.ip {
             IpAddr::V4(ip) => gratuitous_arp(ip, mac),
-            IpAddr::V6(ip) => neighbour_advertisement(ip, mac),
+            IpAddr::V6(ip) => neighbour_advertisement(ip, mac, flags),
         }
     }
 }
@@ -86,10 +97,10 @@ fn gratuitous_arp(ip: Ipv4Addr, mac: [u8; 6]) -> Vec<u8> {
     [&[0xff; 6][..], &mac, &[8, 6], &request, &mac, &ip, &[0; 6], &ip].concat()
 }
 
-/// RFC 4861, section 7.2.6: to all nodes, with the override flag.
-fn neighbour_advertisement(ip: Ipv6Addr, mac: [u8; 6]) -> Vec<u8> {
+/// RFC 4861, section 7.2.6: to all nodes.
+fn neighbour_advertisement(ip: Ipv6Addr, mac: [u8; 6], flags: u8) -> Vec<u8> {
     let (ip, all) = (ip.octets(), Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1).octets());
-    let mut message = [&[136, 0, 0, 0, 0x20, 0, 0, 0][..], &ip, &[2, 1], &mac].concat();
+    let mut message = [&[136, 0, 0, 0, flags, 0, 0, 0][..], &ip, &[2, 1], &mac].concat();
     let sum = checksum(&[&ip[..], &all, &[0, 32, 0, 58], &message].concat());
     message[2..4].copy_from_slice(&sum);
     let header = [0x60, 0, 0, 0, 0, 32, 58, 255];
@@ -104,6 +115,9 @@ fn checksum(bytes: &[u8]) -> [u8; 2] {
     });
     (!sum).to_be_bytes()
 }
+
+const ROUTER: u8 = 0x80;
+const OVERRIDE: u8 = 0x20;
 
 #[cfg(test)]
 mod tests {
@@ -123,6 +137,17 @@ mod tests {
             ("ff02::1/64", "unicast"),
         ] {
             assert!(text.parse::<Address>().unwrap_err().contains(part), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_a_router_sets_the_router_flag() {
+        let address: Address = "fe80::1/64".parse().unwrap();
+        let frames = [address.announcement([2; 6]), address.router_announcement([2; 6])];
+        assert_eq!(frames.each_ref().map(|frame| frame[58]), [0x20, 0xa0]);
+        for frame in frames {
+            let summed = [&frame[22..54], &[0, 32, 0, 58], &frame[54..]].concat();
+            assert_eq!(checksum(&summed), [0, 0]);
         }
     }
 

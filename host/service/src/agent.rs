@@ -27,6 +27,10 @@ pub struct Agent {
     definition: Definition,
     placement: Placement,
     phase: Phase,
+    /// The checks of an idle machine, if the service has only addresses.
+    standby: Option<Monitor>,
+    /// Whether the service has failed in this machine's latest turn.
+    has_failed: bool,
     actions: VecDeque<Action>,
     is_queued: bool,
     /// The last renewal, until the lock is lost or released.
@@ -87,7 +91,8 @@ pub enum Action {
     /// Stop this step, which may not be active, and answer with [`Event::Done`]. Cancel any start,
     /// check or inspection that is in progress, and drop its outcome.
     Stop(Step),
-    /// Run the health check, and answer with [`Event::Checked`].
+    /// Run the health check, and answer with [`Event::Checked`]. A service that has only addresses
+    /// is also checked on a standby.
     Check,
     /// Try once to write this report to the store.
     Publish(Report),
@@ -136,6 +141,8 @@ impl Agent {
             report: Report { digest: definition.digest(), ..Report::default() },
             definition,
             phase: Phase::Idle,
+            standby: None,
+            has_failed: false,
             actions: VecDeque::new(),
             is_queued: false,
             held: None,
@@ -165,7 +172,7 @@ impl Agent {
             Event::View(view) => self.on_view(view, now),
             Event::Done(outcome) => self.on_done(outcome, now),
             Event::Checked(outcome) => {
-                if let Phase::Running(monitor) = &mut self.phase {
+                if let Some(monitor) = self.checks() {
                     monitor.on_check(outcome, now);
                 }
             }
@@ -185,6 +192,25 @@ impl Agent {
             Event::Ready(outcome) => self.obstacle = outcome.err(),
             Event::Terminate => self.is_terminating = true,
         }
+    }
+
+    /// Replaces the checks and policies, without stopping the service. Drop the outcome of a check
+    /// that is in progress.
+    ///
+    /// # Errors
+    /// If the new definition [needs a restart](Definition::needs_restart). Nothing has changed.
+    pub fn redefine(&mut self, definition: Definition, now: Duration) -> Result<(), String> {
+        if let Some(part) = self.definition.needs_restart(&definition) {
+            return Err(format!("{part} cannot change while the agent runs"));
+        }
+        self.placement.define(&definition);
+        self.report.digest = definition.digest();
+        self.actions.retain(|action| *action != Action::Check);
+        if let Phase::Running(monitor) = &mut self.phase {
+            monitor.define(definition.check.clone(), now);
+        }
+        (self.definition, self.standby) = (definition, None);
+        Ok(())
     }
 
     /// Returns the next action. `date` is the time since 1970, which is only displayed.
@@ -227,7 +253,10 @@ impl Agent {
 
     fn decide(&mut self, now: Duration, date: Duration) {
         match &self.phase {
-            Phase::Idle => self.decide_idle(now, date),
+            Phase::Idle => {
+                self.decide_idle(now, date);
+                self.check_standby(now);
+            }
             Phase::Starting(_) | Phase::Running(_) => match self.reason_to_leave(now) {
                 Some(why) => self.leave(&why),
                 None => self.monitor(now),
@@ -257,7 +286,7 @@ impl Agent {
         }
         let token = self.held.map(|held| held.token);
         let is_new = token.is_some_and(|token| token != self.report.token);
-        if !is_willing || self.is_lost || is_new && self.placement.must_yield() {
+        if !is_willing || self.is_lost || is_new && self.placement.must_yield(now) {
             return self.release();
         }
         let Some(token) = token.filter(|_| self.deadlines().is_some_and(|it| now < it.start))
@@ -271,10 +300,31 @@ impl Agent {
             let earlier = mem::replace(&mut self.report.token, token);
             (self.report.since, self.report.left, self.report.problem) =
                 (date.as_secs(), None, None);
-            (self.restarts, self.second_chance) = (0, None);
+            (self.restarts, self.second_chance, self.has_failed) = (0, None, false);
             self.placement.begin_turn(earlier);
         }
         self.start(Step::Guard);
+    }
+
+    /// What answers at the addresses of a service without processes runs on every machine.
+    fn check_standby(&mut self, now: Duration) {
+        let has_only_addresses =
+            self.definition.addresses().count() == self.definition.resources.len();
+        if !has_only_addresses || !matches!(self.phase, Phase::Idle) {
+            self.standby = None;
+            return;
+        }
+        let check = || self.definition.check.clone();
+        if self.standby.get_or_insert_with(|| Monitor::new(check(), None, now)).begin_check(now) {
+            self.actions.push_back(Action::Check);
+        }
+    }
+
+    fn checks(&mut self) -> Option<&mut Monitor> {
+        match &mut self.phase {
+            Phase::Running(monitor) => Some(monitor),
+            _ => self.standby.as_mut(),
+        }
     }
 
     /// Why the lock no longer covers the service, if so.
@@ -319,7 +369,7 @@ impl Agent {
         } else {
             let backoff = FIRST_BACKOFF.saturating_mul(1 << self.failed_turns.min(16));
             self.failed_turns = self.failed_turns.saturating_add(1);
-            self.retry_at = now + backoff.min(LONGEST_BACKOFF);
+            (self.retry_at, self.has_failed) = (now + backoff.min(LONGEST_BACKOFF), true);
             self.leave(&why);
         }
         self.report.problem = Some(why);
@@ -396,7 +446,7 @@ impl Agent {
             && self.placement.view().is_none()
             && old.token > 0
         {
-            self.report.token = old.token;
+            (self.report.token, self.has_failed) = (old.token, old.has_failed());
             self.report.left = old.left.clone().or_else(|| Some("its agent restarted".to_owned()));
         }
         self.placement.on_view(view, now);
@@ -406,9 +456,10 @@ impl Agent {
     fn publish(&mut self, now: Duration) {
         self.report.state = self.state(now);
         self.report.paused = self.placement.is_paused();
-        self.report.health = Health::Unchecked;
+        let has_failed = self.has_failed && !self.report.state.is_active();
+        self.report.health = if has_failed { Health::Failing } else { Health::Unchecked };
         if self.report.state == State::Standby {
-            self.report.problem = None;
+            self.report.problem = self.standby.as_ref().and_then(Monitor::problem).map(shorten);
         }
         if let Phase::Running(monitor) = &self.phase {
             self.report.health = monitor.health();

@@ -30,7 +30,8 @@ pub struct Definition {
     /// The account that runs the command.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// The interface of the addresses, if not the one in their subnet.
+    /// The interface of the addresses, if not the one in their subnet. Several names, separated by
+    /// spaces, give one for each address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub interface: Option<String>,
     /// The watchdog device for self-fencing.
@@ -107,6 +108,13 @@ impl Definition {
         })
     }
 
+    /// The interface that is named for one of its addresses, if any.
+    #[must_use]
+    pub fn interface_of(&self, address: Address) -> Option<&str> {
+        let mut names = self.interface.as_deref()?.split(' ').cycle();
+        names.nth(self.addresses().position(|it| it == address)?)
+    }
+
     /// Its command, if it has one.
     #[must_use]
     pub fn command(&self) -> Option<&[String]> {
@@ -131,6 +139,19 @@ impl Definition {
         format!("{:08x}", crc32fast::hash(&json))
     }
 
+    /// The first part in which `new` differs, of those that a running agent cannot change.
+    #[must_use]
+    pub fn needs_restart(&self, new: &Self) -> Option<&'static str> {
+        let parts = [
+            (self.resources != new.resources, "the units, addresses and command"),
+            (self.watchdog != new.watchdog, "--watchdog"),
+            (self.ttl() != new.ttl(), "--ttl"),
+            (self.interface != new.interface, "--interface"),
+            (self.user != new.user, "--user"),
+        ];
+        parts.into_iter().find(|(differs, _)| *differs).map(|(_, part)| part)
+    }
+
     /// Checks that the parts fit together.
     ///
     /// # Errors
@@ -148,12 +169,17 @@ impl Definition {
             return Err(format!("ttl must be {} to 60s{case}", Interval(shortest)));
         }
         let is_zero = |it: &Check| it.failures == 0 || it.interval.0.min(it.timeout.0).is_zero();
+        let interfaces = self.interface.as_ref().map_or(1, |names| names.split(' ').count());
         let rules = [
             (self.failback.is_some() && self.prefer.is_none(), "failback needs prefer"),
             (self.user.is_some() && self.command().is_none(), "user needs a command"),
             (
                 self.interface.is_some() && self.addresses().next().is_none(),
                 "interface needs an address",
+            ),
+            (
+                interfaces > 1 && interfaces != self.addresses().count(),
+                "give one interface for all addresses, or one for each",
             ),
             (
                 self.watchdog.as_ref().is_some_and(|path| !path.is_absolute()),
@@ -339,6 +365,7 @@ mod tests {
             (json!({"resources": [unit], "ttl": "61s"}), "1s to 60s"),
             (json!({"resources": [address], "ttl": "1999ms"}), "2s to 60s"),
             (json!({"resources": [unit], "ttl": "4s", "watchdog": "/w"}), "5s to 60s"),
+            (json!({"resources": [address], "interface": "wan lan"}), "one for each"),
             (json!({"resources": [unit], "failback": "1s"}), "needs prefer"),
         ] {
             let problem = parse(value).validate().unwrap_err();

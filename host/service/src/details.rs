@@ -18,6 +18,10 @@ pub struct Details {
     pub resources: Vec<String>,
     /// Flaws that do not keep the service from running.
     pub warnings: Vec<String>,
+    /// The service that this one follows, because its ready check names that one.
+    pub follows: Option<String>,
+    /// The machine to which the service fails back.
+    pub(crate) fails_back_to: Option<String>,
     /// The token and date of its latest turns that followed a failure.
     failovers: Vec<(u64, u64)>,
 }
@@ -26,9 +30,17 @@ impl Details {
     /// The details of a service that has not run yet.
     #[must_use]
     pub fn new(definition: &Definition) -> Self {
+        let mut details = Self::default();
+        details.define(definition);
+        details
+    }
+
+    /// Updates what follows from the definition.
+    pub fn define(&mut self, definition: &Definition) {
         let addresses = definition.addresses().map(|address| address.ip().to_string());
-        let resources = definition.units().map(str::to_owned).chain(addresses).collect();
-        Self { digest: definition.digest(), resources, ..Self::default() }
+        self.resources = definition.units().map(str::to_owned).chain(addresses).collect();
+        self.digest = definition.digest();
+        self.fails_back_to = definition.failback.and(definition.prefer.clone());
     }
 
     /// Records the turn of this report, if it followed a failure.

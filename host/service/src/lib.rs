@@ -26,6 +26,6 @@ pub use details::Details;
 pub use overview::Overview;
 pub use probe::Probe;
 pub use report::{Health, Report, State};
-pub use status::ServiceStatus;
+pub use status::{READY_CHECK, ServiceStatus};
 pub use summary::{Standing, Summary};
 pub use view::{Order, PREFIX, View, changes, lock_name};

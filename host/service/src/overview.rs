@@ -122,6 +122,7 @@ fn problems(service: &ServiceStatus) -> Vec<Problem> {
     };
     let mut problems = Vec::new();
     let machine = summary.machine.as_deref().unwrap_or_default();
+    let fails_its_check = summary.machines.iter().any(|it| it.name == machine && it.problem.is_some());
     match summary.state.as_str() {
         _ if service.is_in_maintenance() => {}
         "stopped" if summary.machines.iter().all(|it| it.state == State::Offline) => {
@@ -134,6 +135,10 @@ fn problems(service: &ServiceStatus) -> Vec<Problem> {
             let text = format!("does not stop on {machine}, so it cannot move");
             problems.push(problem(Critical, "service_stuck", &text, LOOK));
         }
+        "running" if fails_its_check && service.has_failed_elsewhere() => {
+            let text = "fails on every machine that could run it";
+            problems.push(problem(Critical, "service_failing", text, LOOK));
+        }
         state => {
             let unwell = match summary.health {
                 _ if state != "running" => Some(format!("is {state} on {machine}")),
@@ -144,6 +149,11 @@ fn problems(service: &ServiceStatus) -> Vec<Problem> {
             problems.extend(unwell.map(|text| problem(Warning, "service_unwell", &text, LOOK)));
             if service.standbys().next().is_none() {
                 problems.push(problem(Warning, "no_standby", "has no ready standby", LOOK));
+            }
+            for standby in service.standbys() {
+                let Some(why) = &standby.problem else { continue };
+                let text = format!("has a problem on the standby {}: {why}", standby.name);
+                problems.push(problem(Warning, "standby_unwell", &text, LOOK));
             }
         }
     }
@@ -195,6 +205,27 @@ mod tests {
         };
         assert_eq!(judged(one_drained), ["CRITICAL service_stopped"]);
         assert_eq!(judged(|view, _| view.line.truncate(1)), ["WARNING no_standby"]);
+    }
+
+    #[test]
+    fn a_service_that_fails_on_every_machine_is_critical() {
+        let judge = |holder_fails: bool, standby: Report| {
+            judged(|view, _| {
+                let holder = view.reports.get_mut("a").unwrap();
+                if holder_fails {
+                    (holder.health, holder.problem) = (Health::Pending, Some("502".into()));
+                }
+                view.reports.insert("b".into(), standby);
+            })
+        };
+        let fit = Report { state: State::Standby, ..Report::default() };
+        let failed = Report { health: Health::Failing, ..fit.clone() };
+        let failing = Report { problem: Some("502".into()), ..fit.clone() };
+        assert_eq!(judge(true, fit), ["WARNING service_unwell"]);
+        assert_eq!(judge(true, failed.clone()), ["CRITICAL service_failing"]);
+        assert_eq!(judge(true, failing.clone()), ["CRITICAL service_failing"]);
+        assert_eq!(judge(false, failed), [""; 0]);
+        assert_eq!(judge(false, failing), ["WARNING standby_unwell"]);
     }
 
     #[test]

@@ -12,9 +12,10 @@ pub struct Report {
     pub digest: String,
     /// What the service is doing there.
     pub state: State,
-    /// The result of its checks.
+    /// The result of its checks. While the service is not active there, `Failing` means that it
+    /// has failed in the latest turn.
     pub health: Health,
-    /// What is wrong there, if anything.
+    /// What is wrong there, if anything. On a standby, why its check fails.
     pub problem: Option<String>,
     /// The fencing token of its latest turn; zero if it had none.
     pub token: u64,
@@ -70,6 +71,32 @@ pub enum Health {
     #[default]
     #[serde(other)]
     Unchecked,
+}
+
+/// How well a machine in the queue is suited to take the service, from worst to best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fitness {
+    /// It only takes over.
+    FailsCheck,
+    /// The service does not fail back to it.
+    HasFailed,
+    Fit,
+}
+
+impl Report {
+    pub(crate) fn has_failed(&self) -> bool {
+        !self.state.is_active() && self.health == Health::Failing
+    }
+
+    pub(crate) fn fitness(&self) -> Fitness {
+        if self.state == State::Standby && self.problem.is_some() {
+            Fitness::FailsCheck
+        } else if self.has_failed() {
+            Fitness::HasFailed
+        } else {
+            Fitness::Fit
+        }
+    }
 }
 
 impl State {

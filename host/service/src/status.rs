@@ -7,6 +7,7 @@ use std::time::Duration;
 use coracle_store::{Client, StoreError};
 use serde::Serialize;
 
+use crate::report::Fitness;
 use crate::view::details_of;
 use crate::{Details, Health, PREFIX, Standing, State, Summary, View};
 
@@ -25,6 +26,12 @@ pub struct ServiceStatus {
     pub warnings: Vec<String>,
     /// Its units and addresses on any machine. Agents of version 0.1.0 do not report them.
     pub resources: BTreeSet<String>,
+    /// The machines on which it fails its check, or has failed in the latest turn.
+    #[serde(skip)]
+    failing: BTreeSet<String>,
+    /// The machines whose ready check waits for another service, and that service.
+    #[serde(skip)]
+    followers: BTreeMap<String, String>,
     #[serde(skip)]
     date: Duration,
 }
@@ -52,6 +59,7 @@ impl ServiceStatus {
             let shared = all[place].shared_with(&all);
             all[place].warnings.extend(shared);
         }
+        count_followers_as_standbys(&mut all);
         Ok(all)
     }
 
@@ -61,7 +69,24 @@ impl ServiceStatus {
         details: &BTreeMap<String, Details>,
         date: Duration,
     ) -> Self {
-        let summary = Summary::new(service, view);
+        let mut summary = Summary::new(service, view);
+        for standby in summary.machines.iter_mut().filter(|it| it.state == State::Standby) {
+            let name = &standby.name;
+            let is_preferred = details.values().any(|it| it.fails_back_to.as_ref() == Some(name));
+            let failed = view.reports.get(name).filter(|it| it.fitness() == Fitness::HasFailed);
+            if let Some(report) = failed.filter(|_| is_preferred) {
+                let why = report.left.as_deref().unwrap_or_default();
+                standby.problem = Some(format!(
+                    "no failback until `coracle service move {service} {name}`, because {why}"
+                ));
+            }
+        }
+        let failing = view.reports.keys().filter(|it| view.fitness(it) != Fitness::Fit);
+        let followers = details.iter().filter_map(|(machine, details)| {
+            let problem = view.reports.get(machine)?.problem.as_ref()?;
+            let followed = details.follows.clone().filter(|_| problem.starts_with(READY_CHECK))?;
+            Some((machine.clone(), followed))
+        });
         let mut warnings = Vec::new();
         if summary.definitions_differ {
             let digests =
@@ -77,6 +102,8 @@ impl ServiceStatus {
             recent_failovers: details.values().map(|it| it.recent_failovers(date)).sum(),
             warnings,
             resources: details.values().flat_map(|it| it.resources.iter().cloned()).collect(),
+            failing: failing.cloned().collect(),
+            followers: followers.collect(),
             date,
         }
     }
@@ -107,6 +134,11 @@ impl ServiceStatus {
         head
     }
 
+    /// Whether it has failed on another machine, and on every one that could take over.
+    pub(crate) fn has_failed_elsewhere(&self) -> bool {
+        !self.failing.is_empty() && self.standbys().all(|it| self.failing.contains(&it.name))
+    }
+
     /// A warning for each resource that another service has too.
     fn shared_with(&self, all: &[Self]) -> Vec<String> {
         let others = all.iter().filter(|other| other.summary.service != self.summary.service);
@@ -119,6 +151,30 @@ impl ServiceStatus {
     }
 }
 
+/// A machine whose ready check waits for another service would take over, if it is a standby of
+/// that service and both run on the same machine.
+fn count_followers_as_standbys(all: &mut [ServiceStatus]) {
+    let find = |all: &[ServiceStatus]| {
+        all.iter().enumerate().find_map(|(place, own)| {
+            let would_take_over = |machine: &Standing| {
+                let name = own.followers.get(&machine.name);
+                let followed = all.iter().find(|it| Some(&it.summary.service) == name);
+                machine.state == State::Unready
+                    && followed.is_some_and(|followed| {
+                        followed.summary.machine == own.summary.machine
+                            && followed.standbys().any(|it| it.name == machine.name)
+                    })
+            };
+            Some((place, own.summary.machines.iter().position(would_take_over)?))
+        })
+    };
+    // A follower may be followed in turn.
+    while let Some((service, machine)) = find(all) {
+        let machine = &mut all[service].summary.machines[machine];
+        (machine.state, machine.problem) = (State::Standby, None);
+    }
+}
+
 impl fmt::Display for ServiceStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let summary = &self.summary;
@@ -128,6 +184,8 @@ impl fmt::Display for ServiceStatus {
         };
         let mut machines = summary.machines.iter().filter(is_notable);
         machines.try_for_each(|machine| write!(f, "\n  {machine}"))?;
+        let followed: BTreeSet<_> = self.followers.values().collect();
+        followed.iter().try_for_each(|service| write!(f, "\n  follows: {service}"))?;
         summary.last_move.iter().try_for_each(|why| write!(f, "\n  last move: {why}"))?;
         self.warnings.iter().try_for_each(|warning| write!(f, "\n  warning: {warning}"))
     }
@@ -154,3 +212,7 @@ fn age(seconds: u64) -> String {
         _ => format!("{}d", seconds / 86_400),
     }
 }
+
+/// How a report's problem begins if the ready check is what keeps the machine out of the queue.
+#[doc(hidden)] // For the program's agent.
+pub const READY_CHECK: &str = "the ready check";

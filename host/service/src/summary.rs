@@ -70,7 +70,7 @@ impl Summary {
             service: service.to_owned(),
             machine: active.map(|it| it.name.clone()),
             state: active.map_or_else(|| "stopped".to_owned(), |it| it.state.to_string()),
-            health: current.map(|report| report.health).unwrap_or_default(),
+            health: active.and(current).map(|report| report.health).unwrap_or_default(),
             since: current.map(|report| report.since),
             token: active.and(view.token),
             last_move,

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use coracle_store::lock::Line;
 use coracle_store::{Client, Item, StoreError};
 
+use crate::report::Fitness;
 use crate::{Details, Report};
 
 /// What the store says about one service.
@@ -84,6 +85,12 @@ impl View {
         self.line.iter().filter(|it| !self.drained.contains(*it)).map(String::as_str)
     }
 
+    /// The [ready](Self::ready) machines without those that fail their check as a standby. Planned
+    /// moves go only to these.
+    pub fn targets(&self) -> impl Iterator<Item = &str> {
+        self.ready().filter(|machine| self.fitness(machine) != Fitness::FailsCheck)
+    }
+
     /// A machine in the queue that has not confirmed the start or end of the service's maintenance.
     #[must_use]
     pub fn unaware_of_maintenance(&self) -> Option<&str> {
@@ -95,6 +102,10 @@ impl View {
     #[must_use]
     pub fn has_conflict(&self) -> bool {
         self.reports.values().map(|it| &it.digest).collect::<BTreeSet<_>>().len() > 1
+    }
+
+    pub(crate) fn fitness(&self, machine: &str) -> Fitness {
+        self.reports.get(machine).map_or(Fitness::Fit, Report::fitness)
     }
 
     fn new(service: &str, line: Option<&Line>, items: &[Item]) -> Self {

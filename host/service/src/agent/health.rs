@@ -45,6 +45,15 @@ impl Monitor {
         }
     }
 
+    /// Replaces the check. A new probe gets the start period, in case it is mistaken.
+    pub(super) fn define(&mut self, check: Option<Check>, now: Duration) {
+        if check.as_ref().map(|it| &it.probe) == self.check.as_ref().map(|it| &it.probe) {
+            (self.check, self.check_at) = (check, Some(now));
+        } else {
+            *self = Self { fault: self.fault.take(), ..Self::new(check, None, now) };
+        }
+    }
+
     /// Whether a check is due. If so, it counts as running.
     pub(super) fn begin_check(&mut self, now: Duration) -> bool {
         self.check.is_some() && self.check_at.take_if(|at| *at <= now).is_some()

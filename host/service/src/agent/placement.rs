@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use crate::cause::{BY_REQUEST, FAILBACK, MAINTENANCE};
+use crate::report::Fitness;
 use crate::summary::departure;
 use crate::{Definition, View};
 
@@ -19,8 +20,11 @@ pub(super) struct Placement {
     first_view_at: Duration,
     /// After the service's maintenance, the time by which the standbys should be back in line.
     standbys_due: Duration,
-    /// Since when the preferred machine has been in line.
+    /// Since when the preferred machine has been in line, and fit.
     preferred_since: Option<Duration>,
+    /// Until then it does not pass the lock on to a fitter machine again. That one may disagree,
+    /// and pass it back.
+    keeps_until: Duration,
     /// The last order whose target was seen to get the lock.
     spent_order: Option<u64>,
     /// During a turn, the token of this machine's turn before it.
@@ -31,18 +35,29 @@ pub(super) struct Placement {
 
 impl Placement {
     pub(super) fn new(machine: &str, definition: &Definition) -> Self {
-        Self {
+        let mut placement = Self {
             machine: machine.to_owned(),
-            prefer: definition.prefer.clone().filter(|prefer| prefer != machine),
-            failback: definition.failback.map(|delay| delay.0),
+            prefer: None,
+            failback: None,
             view: None,
             first_view_at: Duration::ZERO,
             standbys_due: Duration::ZERO,
             preferred_since: None,
+            keeps_until: Duration::ZERO,
             spent_order: None,
             turn: None,
             is_pinned: false,
+        };
+        placement.define(definition);
+        placement
+    }
+
+    pub(super) fn define(&mut self, definition: &Definition) {
+        let prefer = definition.prefer.clone().filter(|prefer| *prefer != self.machine);
+        if prefer != self.prefer {
+            (self.prefer, self.preferred_since) = (prefer, None);
         }
+        self.failback = definition.failback.map(|delay| delay.0);
     }
 
     pub(super) fn machine(&self) -> &str {
@@ -62,7 +77,8 @@ impl Placement {
         } else if self.is_paused() && self.turn.is_some() && view.reports.len() > 1 {
             self.standbys_due = now + RETURN_LIMIT;
         }
-        let is_there = self.prefer.as_ref().is_some_and(|prefer| view.is_in_line(prefer));
+        let is_fit = |prefer: &str| view.is_in_line(prefer) && view.fitness(prefer) == Fitness::Fit;
+        let is_there = self.prefer.as_deref().is_some_and(is_fit);
         self.preferred_since = is_there.then(|| self.preferred_since.unwrap_or(now));
         if let Some(order) = view.order.as_ref().filter(|it| view.holder() == Some(&it.to)) {
             self.spent_order = Some(order.id);
@@ -101,18 +117,29 @@ impl Placement {
     }
 
     /// Whether a lock that was just granted should be passed on without a start.
-    pub(super) fn must_yield(&self) -> bool {
-        let target = self.ordered_target().or(self.prefer.as_deref());
-        !self.is_ordered_here() && target.is_some_and(|target| self.behind().any(|it| it == target))
+    pub(super) fn must_yield(&mut self, now: Duration) -> bool {
+        let Some(view) = self.view.as_ref().filter(|_| !self.is_ordered_here()) else {
+            return false;
+        };
+        if let Some(target) = self.ordered_target() {
+            return self.behind().any(|it| it == target);
+        }
+        let Some(best) = self.behind().map(|it| view.fitness(it)).max() else { return false };
+        if best > view.fitness(&self.machine) && self.keeps_until <= now {
+            self.keeps_until = now + YIELD_PAUSE;
+            return true;
+        }
+        self.behind().any(|it| Some(it) == self.prefer.as_deref() && view.fitness(it) == Fitness::Fit)
     }
 
     /// Why the holder should hand over, if it should and another machine is ready.
     pub(super) fn reason_to_move(&self, now: Duration) -> Option<&'static str> {
         let is_ready = |target: &str| self.behind().any(|machine| machine == target);
+        let is_target = |target: &str| self.view.iter().flat_map(View::targets).any(|it| it == target);
         let has_waited = self.preferred_since.zip(self.failback).is_some_and(|(a, b)| a + b <= now);
         if self.ordered_target().is_some_and(is_ready) {
             Some(BY_REQUEST)
-        } else if self.is_in_maintenance() && self.behind().next().is_some() {
+        } else if self.is_in_maintenance() && self.behind().any(is_target) {
             Some(MAINTENANCE)
         } else if has_waited && !self.is_pinned && self.prefer.as_deref().is_some_and(is_ready) {
             Some(FAILBACK)
@@ -149,4 +176,5 @@ impl Placement {
 }
 
 const HEAD_START: Duration = Duration::from_secs(1);
+const YIELD_PAUSE: Duration = Duration::from_secs(10);
 const RETURN_LIMIT: Duration = Duration::from_secs(5);

@@ -17,9 +17,8 @@ const START: [Action; 3] = [Start(Guard), Start(Resource(0)), Start(Resource(1))
 const STOP: [Action; 3] = [Stop(Resource(1)), Stop(Resource(0)), Stop(Guard)];
 
 impl Bench {
-    fn new(mut options: Value) -> Self {
-        options["resources"] = json!([{"unit": "shop.service"}, {"address": "10.0.0.9/24"}]);
-        let agent = Agent::new("b", serde_json::from_value(options).unwrap());
+    fn new(options: Value) -> Self {
+        let agent = Agent::new("b", definition(options));
         Self { agent, now: Duration::from_secs(100), token: 10 }
     }
 
@@ -84,6 +83,26 @@ impl Bench {
         assert!(self.settle().starts_with(&[&STOP[..], &[Release]].concat()));
         assert_eq!(self.agent.report().left.as_deref(), Some(why));
     }
+}
+
+fn definition(mut options: Value) -> Definition {
+    let usual = json!([{"unit": "shop.service"}, {"address": "10.0.0.9/24"}]);
+    options.as_object_mut().unwrap().entry("resources").or_insert(usual);
+    serde_json::from_value(options).unwrap()
+}
+
+/// A queue in which one machine has this report.
+fn reported(machines: &[&str], machine: &str, report: &Report) -> View {
+    View { reports: [(machine.into(), report.clone())].into(), ..line(machines) }
+}
+
+/// The reports of a standby on which the service has failed, and of one that fails its check.
+fn unfit() -> [Report; 2] {
+    let standby = Report { state: State::Standby, ..Report::default() };
+    [
+        Report { health: Health::Failing, ..standby.clone() },
+        Report { problem: Some("502".into()), ..standby },
+    ]
 }
 
 fn line(machines: &[&str]) -> View {
@@ -337,4 +356,99 @@ fn a_machine_without_carrier_gives_the_service_up() {
     assert_eq!(bench.agent.report().state, State::Unready);
     bench.handle(Event::Ready(Ok(())));
     assert_eq!(bench.settle(), [Queue]);
+}
+
+#[test]
+fn a_failure_is_reported_until_the_next_turn_even_by_the_next_agent() {
+    let mut bench = Bench::running(json!({"restarts": 0}));
+    bench.crash();
+    bench.now += FIRST_BACKOFF;
+    assert_eq!(bench.settle(), [Queue]);
+    let failed = bench.agent.report().clone();
+    assert_eq!((failed.state, failed.has_failed()), (State::Standby, true));
+    let crashed = Report { state: State::Running, ..failed.clone() };
+    for (old, has_failed) in [(failed, true), (crashed, false)] {
+        let mut bench = Bench::new(json!({}));
+        bench.handle(Event::View(reported(&["a"], "b", &old)));
+        bench.settle();
+        assert_eq!(bench.agent.report().has_failed(), has_failed);
+        bench.token += 1;
+        bench.renew();
+        assert_eq!(bench.settle(), START, "it still takes over");
+        bench.handle(Event::Terminate);
+        bench.settle();
+        assert!(!bench.agent.report().has_failed());
+    }
+}
+
+#[test]
+fn the_service_neither_fails_back_nor_is_passed_on_to_a_preferred_machine_that_is_unfit() {
+    for report in unfit() {
+        let mut bench = Bench::standby(json!({"prefer": "a", "failback": "1s"}));
+        bench.handle(Event::View(reported(&["b", "a"], "a", &report)));
+        bench.renew();
+        assert_eq!(bench.settle(), START);
+        bench.pass(3_600_000);
+        assert_eq!(bench.settle(), []);
+    }
+}
+
+#[test]
+fn an_unfit_machine_offers_the_lock_to_a_fit_one_once() {
+    for report in unfit() {
+        let mut bench = Bench::standby(json!({}));
+        for expected in [&[Release, Queue][..], &START] {
+            bench.handle(Event::View(reported(&["b", "a"], "b", &report)));
+            bench.renew();
+            assert_eq!(bench.settle(), expected);
+        }
+    }
+}
+
+#[test]
+fn maintenance_waits_for_a_standby_that_passes_its_check() {
+    for (report, moves) in unfit().into_iter().zip([true, false]) {
+        let mut bench = Bench::running(json!({}));
+        let drained = ["b".into()].into();
+        bench.handle(Event::View(View { drained, ..reported(&["b", "a"], "a", &report) }));
+        assert_eq!(bench.settle().contains(&Release), moves);
+    }
+}
+
+#[test]
+fn a_standby_with_only_addresses_is_checked_and_takes_over_even_if_that_fails() {
+    let resources = json!([{"address": "10.0.0.8/24"}, {"address": "10.0.0.9/24"}]);
+    let mut bench = Bench::new(json!({"resources": resources, "check": {"probe": "false"}}));
+    assert_eq!(bench.settle(), [&STOP[..], &[Release, Check]].concat());
+    bench.handle(Event::View(line(&["a"])));
+    assert_eq!(bench.settle(), [Queue]);
+    for outcome in [Err("502".to_owned()), Ok(()), Err("502".to_owned())] {
+        bench.handle(Event::Checked(outcome.clone()));
+        bench.now += Duration::from_secs(1);
+        assert_eq!(bench.settle(), [Check]);
+        let report = bench.agent.report();
+        assert_eq!((report.state, report.problem.is_some()), (State::Standby, outcome.is_err()));
+    }
+    bench.renew();
+    assert!(bench.settle().starts_with(&START));
+}
+
+#[test]
+fn checks_and_policies_change_without_a_stop() {
+    let mut bench = Bench::running(json!({"check": {"probe": "true"}}));
+    bench.handle(Event::Checked(Ok(())));
+    for (check, health) in [
+        (json!({"probe": "true", "timeout": "8s"}), Health::Healthy),
+        (json!({"probe": "false"}), Health::Pending),
+    ] {
+        let new = definition(json!({"check": check, "restarts": 5, "prefer": "a"}));
+        bench.agent.redefine(new.clone(), bench.now).unwrap();
+        assert_eq!(bench.settle(), [Check]);
+        assert_eq!((&bench.agent.report().digest, bench.agent.report().health), (&new.digest(), health));
+    }
+    let digest = bench.agent.report().digest.clone();
+    for options in [json!({"ttl": "5s"}), json!({"watchdog": "/w"}), json!({"resources": []})] {
+        assert!(bench.agent.redefine(definition(options), bench.now).is_err());
+    }
+    assert_eq!((bench.settle(), &bench.agent.report().digest), (vec![], &digest));
 }
