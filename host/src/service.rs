@@ -5,6 +5,8 @@
 mod add;
 mod addresses;
 mod check;
+mod containers;
+mod control;
 mod flaws;
 mod install;
 mod interfaces;
@@ -14,13 +16,16 @@ mod maintenance;
 mod moving;
 mod netlink;
 mod options;
+mod properties;
 mod remove;
 mod run;
 mod shell;
 mod site;
+mod stops;
 mod suitable;
 mod unit_files;
 mod units;
+mod unkillable;
 mod wait;
 mod watchdog;
 
@@ -34,8 +39,10 @@ use coracle_store::{Change, Client};
 use crate::settings::key;
 use crate::settings::servers::{self, ServersArguments};
 use crate::text::print::{complain, failed};
+use control::Request;
 use maintenance::MaintenanceArguments;
 use options::AddArguments;
+use site::Site;
 
 /// `coracle service`.
 #[derive(Args)]
@@ -55,8 +62,8 @@ enum Verb {
     /// Run the same command on each machine that may run the service. Units, addresses and the
     /// command start in the order given, and stop in reverse. Put addresses first, so that open
     /// requests can finish during a stop. From then on only coracle starts the units. Repeating the
-    /// command changes nothing; with other options it replaces the definition, after handing the
-    /// service over.
+    /// command changes nothing. Other checks, hooks and policies are applied while the service runs.
+    /// With other resources, --ttl or --watchdog, it first hands the service over.
     #[command(verbatim_doc_comment)]
     Add(Box<AddArguments>),
     /// Hand a service over, and delete its definition on this machine
@@ -86,8 +93,21 @@ enum Verb {
         name: String,
         /// Target machine [default: the next one that is ready]
         machine: Option<String>,
+        /// Move it even if the standby fails its check, as when that needs the address
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         servers: ServersArguments,
+    },
+    /// Tell by the exit status whether a service is running on this machine
+    ///
+    /// It asks only this machine's agent. Use it in ExecCondition= or in a --ready-check.
+    ///
+    /// Exit status: 0 it is; 1 it is not; 255 an error, such as an unknown service.
+    Active {
+        /// Name of the service
+        #[arg(value_parser = parse_name)]
+        name: String,
     },
     /// Begin or end the maintenance of a machine or a service
     ///
@@ -120,7 +140,10 @@ pub fn run(arguments: &ServiceArguments) -> ExitCode {
         Verb::Remove { name, machine: None } => remove::here(name),
         Verb::Remove { name, machine: Some(machine) } => remove::gone(name, machine),
         Verb::List { name, json, servers } => list::run(name.as_deref(), *json, servers),
-        Verb::Move { name, machine, servers } => moving::run(name, machine.as_deref(), servers),
+        Verb::Move { name, machine, force, servers } => {
+            moving::run(name, machine.as_deref(), *force, servers)
+        }
+        Verb::Active { name } => Ok(active(name)),
         Verb::Maintenance(arguments) => maintenance::run(arguments),
         Verb::Run { name, servers } => run::run(name, servers),
         Verb::Clear { addresses } => {
@@ -130,6 +153,26 @@ pub fn run(arguments: &ServiceArguments) -> ExitCode {
         }
     };
     done.unwrap_or_else(|why| failed(format_args!("error: {why}")))
+}
+
+/// systemd skips a unit if its `ExecCondition=` exits with 1, and fails it with 255.
+fn active(name: &str) -> ExitCode {
+    let asked = Site::new(name).and_then(|site| {
+        site.require()?;
+        match control::ask(&site, Request::IsActive)? {
+            None if site.lock_agent()?.is_none() => Err(io::Error::other(format!(
+                "the agent of {name} is of an earlier version: restart it"
+            ))),
+            answer => Ok(answer == Some(true)),
+        }
+    });
+    match asked {
+        Ok(is_active) => ExitCode::from(u8::from(!is_active)),
+        Err(why) => {
+            complain(format_args!("error: {why}"));
+            ExitCode::from(u8::MAX)
+        }
+    }
 }
 
 fn parse_name(text: &str) -> Result<String, String> {

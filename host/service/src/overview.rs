@@ -122,7 +122,8 @@ fn problems(service: &ServiceStatus) -> Vec<Problem> {
     };
     let mut problems = Vec::new();
     let machine = summary.machine.as_deref().unwrap_or_default();
-    let fails_its_check = summary.machines.iter().any(|it| it.name == machine && it.problem.is_some());
+    let fails_its_check =
+        summary.machines.iter().any(|it| it.name == machine && it.problem.is_some());
     match summary.state.as_str() {
         _ if service.is_in_maintenance() => {}
         "stopped" if summary.machines.iter().all(|it| it.state == State::Offline) => {

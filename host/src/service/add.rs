@@ -8,14 +8,26 @@ use std::time::{Duration, Instant};
 use coracle_service::{Definition, Health, Interval, State, Summary, View};
 use coracle_store::Client;
 
+use super::control::{self, Request};
 use super::options::AddArguments;
 use super::site::{Site, Spec};
-use super::units::Units;
+use super::unkillable::Examiner;
 use super::{connect, flaws, install, list, remove, suitable};
 use crate::cli::refuse;
 use crate::settings::servers::ServersArguments;
 use crate::system::systemd::Systemd;
 use crate::text::print::{complain, give_done};
+
+/// What a new definition means for this machine's agent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Change {
+    /// There is no agent, or one of an earlier version with the same definition.
+    None,
+    /// The agent applies it while the service runs.
+    Live,
+    /// The agent must hand the service over and exit, because this part differs.
+    Restart(&'static str),
+}
 
 /// Writes a definition, and under systemd starts its agent.
 pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
@@ -35,23 +47,29 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
         _ if given.definition.resources.is_empty() => refuse("service", NO_RESOURCE.to_owned()),
         _ => with_default_ttl(&site, given, old.as_ref())?,
     };
-    suitable::check(&site, &spec, old.as_ref().map(|old| &old.definition))
+    let known = suitable::check(&site, &spec, old.as_ref().map(|old| &old.definition))
         .map_err(|why| Error::other(format!("{why}; nothing happened")))?;
     if let Some(flaw) = flaws::of_ttl(&site, &spec.definition)? {
         complain(format_args!("warning: {flaw}"));
     }
-    let (name, is_changed) = (&site.service, old.as_ref() != Some(&spec));
-    let Some(systemd) = Systemd::find(&site.config.path) else {
-        if is_changed {
-            site.require_no_agent()?;
-        }
-        site.save(&spec)?;
+    let name = &site.service;
+    let change = Change::find(&site, &spec, old.as_ref())?;
+    if let Change::Restart(part) = change
+        && known.is_in_maintenance
+    {
+        return Err(Error::other(format!(
+            "changing {part} would stop {name}, which is in maintenance: end that first with \
+             `coracle service maintenance off --service {name}`; nothing happened"
+        )));
+    }
+    let systemd = Systemd::find(&site.config.path);
+    define(systemd.as_ref(), &site, &spec, change)?;
+    if systemd.is_none() && change != Change::Live {
         let path = site.path();
         let hint =
             format!("start its agent with `coracle service run {name}{}`", site.config.flag());
         return Ok(give_done(&format_args!("{name}: defined in {}; {hint}", path.display())));
-    };
-    define(&systemd, &site, &spec, is_changed)?;
+    }
     let settled = connect(&ServersArguments::default())
         .and_then(|mut client| Ok((settle(&mut client, &site, &spec.definition)?, client)));
     let (summary, mut client) = match settled {
@@ -63,37 +81,78 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
         }
     };
     let runs_here = summary.machine.as_ref() == Some(&site.machine);
-    if is_changed
+    if !known.is_established
         && runs_here
-        && let Some(why) = await_escape(&site, &spec.definition)?
+        && let Some(why) = await_flaw(&site, &spec.definition)?
     {
-        let undone = match &old {
-            Some(old) => define(&systemd, &site, old, true).map(|()| "its old definition is back"),
-            None => remove::undefine(&site).map(|()| "it is not defined"),
-        };
-        return Err(Error::other(format!("{why}. {name} was stopped, and {}", undone?)));
+        if spec.definition.watchdog.is_none() {
+            return Err(undo(systemd.as_ref(), &site, old.as_ref(), &why)?);
+        }
+        // A stop that cannot be confirmed would reset the machine.
+        complain(format_args!("warning: {why}"));
     }
     note_unguarded(&site, &spec.definition, &summary);
     Ok(give_done(&list::describe(&mut client, name)?))
 }
 
-/// Lengthens the default TTL to suit the cluster's timing. A repeated command changes nothing.
+impl Change {
+    fn find(site: &Site, new: &Spec, old: Option<&Spec>) -> io::Result<Self> {
+        Ok(match control::definition(site)? {
+            Some(running) => {
+                running.needs_restart(&new.definition).map_or(Self::Live, Self::Restart)
+            }
+            None if old == Some(new) || site.lock_agent()?.is_some() => Self::None,
+            None => Self::Restart("the definition of an agent of an earlier version"),
+        })
+    }
+}
+
+/// Lengthens the default TTL to suit the cluster's timing, unless that alone would stop the service.
 fn with_default_ttl(site: &Site, mut spec: Spec, old: Option<&Spec>) -> io::Result<Spec> {
     let suited = flaws::suited_ttl(site)?;
-    if spec.definition.ttl.is_none() && old != Some(&spec) && suited > spec.definition.ttl() {
+    let keeps_running =
+        old.is_some_and(|old| old.definition.needs_restart(&spec.definition).is_none());
+    if spec.definition.ttl.is_none() && !keeps_running && suited > spec.definition.ttl() {
         spec.definition.ttl = Some(Interval(suited));
     }
     Ok(spec)
 }
 
-fn define(systemd: &Systemd, site: &Site, spec: &Spec, is_changed: bool) -> io::Result<()> {
-    if is_changed {
+fn define(systemd: Option<&Systemd>, site: &Site, spec: &Spec, change: Change) -> io::Result<()> {
+    // An agent that systemd is about to restart would read the new file beside the old units.
+    let is_replaced = change == Change::None && site.load().ok().flatten().as_ref() != Some(spec);
+    if is_replaced || matches!(change, Change::Restart(_)) {
         // The old agent must stop what the old definition has started.
-        install::stop_agent(systemd, site)?;
+        systemd.iter().try_for_each(|systemd| install::stop_agent(systemd, site))?;
         site.require_no_agent()?;
     }
     site.save(spec)?;
-    install::install(systemd, site, &spec.definition)
+    if change == Change::Live {
+        // An agent that has exited meanwhile reads the file at its next start.
+        control::ask::<()>(site, Request::Reload)?;
+    }
+    systemd.iter().try_for_each(|systemd| install::install(systemd, site, &spec.definition))
+}
+
+/// Stops a service that has turned out to be unsafe, and returns the error to report.
+fn undo(
+    systemd: Option<&Systemd>,
+    site: &Site,
+    old: Option<&Spec>,
+    why: &str,
+) -> io::Result<Error> {
+    let name = &site.service;
+    complain(format_args!("{name}: stopping it, because it is not safe"));
+    let undone = match old {
+        Some(old) => {
+            define(systemd, site, old, Change::Restart("it")).map(|()| "its old definition is back")
+        }
+        None => remove::undefine(site).map(|()| "it is not defined"),
+    };
+    Ok(Error::other(format!(
+        "{why}. {name} was stopped, and {}. Check that it has left nothing running",
+        undone?
+    )))
 }
 
 /// Waits a moment for the new agent.
@@ -114,14 +173,18 @@ fn settle(client: &mut Client, site: &Site, definition: &Definition) -> io::Resu
     }
 }
 
-/// Watches units that have just started. systemd calls some started before they have done anything.
-fn await_escape(site: &Site, definition: &Definition) -> io::Result<Option<String>> {
-    let begun = Instant::now();
-    let units = Units::of(site, definition)?.filter(|_| definition.watchdog.is_none());
-    while let Some(units) = units.as_ref().filter(|_| begun.elapsed() < ESCAPE_WINDOW) {
-        if let Some(why) = units.escape()? {
-            return Ok(Some(why));
+/// Watches a service that has just started. systemd calls some units started before they have done
+/// anything.
+fn await_flaw(site: &Site, definition: &Definition) -> io::Result<Option<String>> {
+    let (examiner, begun) = (Examiner::new(site, definition)?, Instant::now());
+    let has_processes = definition.addresses().count() < definition.resources.len();
+    let mut window = if has_processes { ESCAPE_WINDOW } else { Duration::ZERO };
+    while begun.elapsed() < window {
+        let sighting = examiner.look()?;
+        if sighting.flaw.is_some() {
+            return Ok(sighting.flaw);
         }
+        window = if sighting.is_pending { CONTAINER_WINDOW } else { ESCAPE_WINDOW };
         thread::sleep(POLL);
     }
     Ok(None)
@@ -146,4 +209,6 @@ fn note_unguarded(site: &Site, definition: &Definition, summary: &Summary) {
 const NO_RESOURCE: &str = "a service needs --unit UNIT, --address ADDRESS/PREFIX or -- COMMAND";
 const PATIENCE: Duration = Duration::from_secs(10);
 const ESCAPE_WINDOW: Duration = Duration::from_secs(1);
+/// For a client of a container engine.
+const CONTAINER_WINDOW: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(100);

@@ -32,11 +32,10 @@ pub struct Addresses {
 struct Active {
     address: Address,
     interface: Interface,
-    index: u32,
-    since: Duration,
     /// When the kernel removes it.
     expires: Duration,
-    announcements: usize,
+    /// How often it was announced since neighbours may have lost track of it, and when it is next.
+    announcements: (usize, Duration),
 }
 
 impl Addresses {
@@ -54,9 +53,8 @@ impl Addresses {
     ) -> io::Result<()> {
         let all = interfaces::all()?;
         let interface = interfaces::choose(&all, address, interface).map_err(Error::other)?.clone();
-        let (index, since) = (if_nametoindex(interface.name.as_str())?, now());
-        let expires = Duration::ZERO;
-        self.active.push(Active { address, interface, index, since, expires, announcements: 0 });
+        let (expires, announcements) = (Duration::ZERO, AT_ONCE);
+        self.active.push(Active { address, interface, expires, announcements });
         self.extend(deadlines)
     }
 
@@ -82,22 +80,30 @@ impl Addresses {
             let mut all = interfaces::all()?.into_iter();
             let current = all.find(|it| it.name == active.interface.name);
             let must_yield = current.as_ref().is_some_and(|it| it.precedes(address, &self.movable));
-            if now < active.expires
-                && current.is_some_and(|it| it.prefix_of(address.ip()).is_none())
-            {
-                log::warn!("{address} was removed by another program, and is added again");
-                (active.since, active.announcements) = (now, 0);
+            if let Some(current) = current {
+                let is_gone = current.prefix_of(address.ip()).is_none();
+                if is_gone && now < active.expires {
+                    log::warn!("{address} was removed by another program, and is added again");
+                }
+                let link = |it: &Interface| (it.ethernet, it.has_carrier);
+                if is_gone || link(&current) != link(&active.interface) {
+                    active.announcements = AT_ONCE;
+                }
+                active.interface = current;
             }
+            let index =
+                if_nametoindex(active.interface.name.as_str()).map_err(|it| named(it.into()))?;
             Fuse::before(grant.before, || {
                 if must_yield {
                     delete(address.ip(), address.prefix(), &active.interface.name)?;
                 }
-                netlink::set(address.ip(), address.prefix(), active.index, grant.seconds)
+                netlink::set(address.ip(), address.prefix(), index, grant.seconds)
                     .map_err(named)?;
                 active.expires = now + lifetime;
-                let due = ANNOUNCE_AFTER.get(active.announcements);
-                if due.is_some_and(|seconds| active.since + Duration::from_secs(*seconds) <= now) {
-                    active.announcements += 1;
+                let (count, due) = active.announcements;
+                if due <= now {
+                    let pause = ANNOUNCE_PAUSES[count.min(ANNOUNCE_PAUSES.len() - 1)];
+                    active.announcements = (count + 1, now + Duration::from_secs(pause));
                     announce(&mut self.packets, active).map_err(named)?;
                 }
                 Ok(())
@@ -152,7 +158,11 @@ fn announce(packets: &mut Option<OwnedFd>, active: &Active) -> io::Result<()> {
         Some(packets) => packets,
         None => packets.insert(socket(AddressFamily::Packet, SockType::Raw, flags, None)?),
     };
-    let frame = active.address.announcement(mac);
+    let forwarding = format!("/proc/sys/net/ipv6/conf/{}/forwarding", active.interface.name);
+    let frame = match active.address.ip().is_ipv6() && fs::read(forwarding)? != b"0\n" {
+        true => active.address.router_announcement(mac),
+        false => active.address.announcement(mac),
+    };
     if let Err(error) = sendto(packets.as_raw_fd(), &frame, &link, MsgFlags::empty()) {
         // It is repeated, and neighbours ask again by themselves.
         log::warn!("{} was not announced: {error}", active.address);
@@ -160,7 +170,8 @@ fn announce(packets: &mut Option<OwnedFd>, active: &Active) -> io::Result<()> {
     Ok(())
 }
 
-/// Seconds after the start. A switch may drop the first frames.
-const ANNOUNCE_AFTER: [u64; 5] = [0, 0, 1, 3, 8];
+/// Seconds after each announcement. A switch may drop the first frames, or forget them later.
+const ANNOUNCE_PAUSES: [u64; 5] = [0, 0, 1, 4, 30];
+const AT_ONCE: (usize, Duration) = (0, Duration::ZERO);
 /// A lifetime is extended once that gains a quarter of it, or this much.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);

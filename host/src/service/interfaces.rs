@@ -3,7 +3,7 @@
 use std::io;
 use std::net::IpAddr;
 
-use coracle_service::Address;
+use coracle_service::{Address, Definition};
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::{LinkAddr, SockaddrStorage};
@@ -89,6 +89,28 @@ pub fn choose<'a>(
     let around = all.iter().filter_map(|it| Some(((it.subnet_of(ip)?, it.has_carrier), it)));
     let best = around.rev().max_by_key(|(rank, _)| *rank).map(|(_, interface)| interface);
     best.ok_or_else(|| format!("no interface is in the subnet of {ip}: name one with --interface"))
+}
+
+/// Why an address of this service may land on the wrong network, if so.
+pub fn misplaced(all: &[Interface], definition: &Definition) -> Option<String> {
+    let is_shared = definition.addresses().count() > 1
+        && definition.interface.as_ref().is_some_and(|names| !names.contains(' '));
+    definition.addresses().find_map(|address| {
+        let ip = address.ip();
+        let around = all.iter().filter(|it| it.subnet_of(ip).is_some());
+        let around: Vec<_> = around.map(|it| it.name.as_str()).collect();
+        let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+        match (definition.interface_of(address), around.as_slice()) {
+            (Some(name), [other, ..]) if is_shared && !around.contains(&name) => Some(format!(
+                "{ip} would go to {name}, although {other} is in its subnet: give --interface once \
+                 for each address"
+            )),
+            (None, [one, other, ..]) if is_link_local => {
+                Some(format!("{ip} could go to {one} or {other}: name one with --interface"))
+            }
+            _ => None,
+        }
+    })
 }
 
 fn ip_of(address: &SockaddrStorage) -> Option<IpAddr> {

@@ -127,7 +127,7 @@ fn await_agents(client: &mut Client, service: &str) -> Result<(), u8> {
 fn await_handover(client: &mut Client, machine: &str) -> Result<(), u8> {
     let is_leaving = |view: &View| {
         let is_stopping = view.reports.get(machine).is_some_and(|it| it.state == State::Stopping);
-        is_stopping || !view.is_paused && view.ready().any(|other| other != machine)
+        is_stopping || !view.is_paused && view.targets().any(|other| other != machine)
     };
     let waited = WAIT.until(machine, || {
         let mut views = View::read_all(client)?;

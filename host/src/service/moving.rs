@@ -14,11 +14,16 @@ use crate::settings::servers::ServersArguments;
 use crate::text::print::{complain, failed, give, give_done};
 
 /// Orders a move, and waits for its outcome.
-pub fn run(name: &str, to: Option<&str>, servers: &ServersArguments) -> io::Result<ExitCode> {
+pub fn run(
+    name: &str,
+    to: Option<&str>,
+    is_forced: bool,
+    servers: &ServersArguments,
+) -> io::Result<ExitCode> {
     let mut client = connect(servers)?;
     let view = list::find(&mut client, name)?;
-    let to =
-        target(name, &view, to).map_err(|why| Error::other(format!("{why}; nothing happened")))?;
+    let to = target(name, &view, to, is_forced)
+        .map_err(|why| Error::other(format!("{why}; nothing happened")))?;
     if view.holder() == Some(to) {
         return Ok(give(&format_args!("{name}: already on {to}")));
     }
@@ -51,7 +56,12 @@ pub fn run(name: &str, to: Option<&str>, servers: &ServersArguments) -> io::Resu
 }
 
 /// Chooses or checks the target.
-fn target<'a>(name: &str, view: &'a View, to: Option<&'a str>) -> Result<&'a str, String> {
+fn target<'a>(
+    name: &str,
+    view: &'a View,
+    to: Option<&'a str>,
+    is_forced: bool,
+) -> Result<&'a str, String> {
     if view.is_paused {
         return Err(format!("{name} is in maintenance"));
     }
@@ -59,11 +69,16 @@ fn target<'a>(name: &str, view: &'a View, to: Option<&'a str>) -> Result<&'a str
     let others = summary.machines.iter().filter(|it| Some(&*it.name) != view.holder());
     let others: Vec<_> = others.map(|machine| format!("; {machine}")).collect();
     let Some(to) = to else {
-        let next = view.ready().find(|&machine| Some(machine) != view.holder());
+        let mut next = view.targets().chain(view.ready().filter(|_| is_forced));
+        let next = next.find(|&machine| Some(machine) != view.holder());
         return next.ok_or_else(|| format!("no other machine is ready{}", others.concat()));
     };
     match summary.machines.iter().find(|it| it.name == to) {
-        Some(_) if view.holder() == Some(to) || view.ready().any(|it| it == to) => Ok(to),
+        Some(_) if view.holder() == Some(to) || view.targets().any(|it| it == to) => Ok(to),
+        Some(machine) if view.ready().any(|it| it == to) => match is_forced {
+            true => Ok(to),
+            false => Err(format!("{machine}; if the check needs the address, pass --force")),
+        },
         Some(machine) => Err(machine.to_string().replacen(':', " is not ready:", 1)),
         None => Err(format!("{name} is not defined on {to}{}", others.concat())),
     }

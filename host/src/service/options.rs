@@ -18,9 +18,10 @@ pub struct AddArguments {
     /// Activate the definition in services/NAME.toml, as after copying it to this machine
     #[arg(long)]
     pub existing: bool,
-    /// Interface for the addresses [default: the one in their subnet]
+    /// Interface for all addresses; repeat it to give one for each, in their order [default: the one
+    /// in each address's subnet]
     #[arg(long, value_name = "NAME")]
-    interface: Option<String>,
+    interface: Vec<String>,
     /// Run COMMAND as this user
     #[arg(long)]
     user: Option<String>,
@@ -63,6 +64,8 @@ pub struct AddArguments {
     #[arg(long, value_name = "TIME")]
     ttl: Option<Interval>,
     /// Self-fencing: let this watchdog device reset the machine if the service does not stop in time
+    ///
+    /// Several services can share one device.
     #[arg(long, value_name = "DEVICE")]
     watchdog: Option<PathBuf>,
     /// Shell command to run at each change of state on this machine, for notifications
@@ -104,7 +107,7 @@ impl AddArguments {
             failback: self.failback,
             restarts: self.restarts,
             user: self.user.clone(),
-            interface: self.interface.clone(),
+            interface: (!self.interface.is_empty()).then(|| self.interface.join(" ")),
             watchdog: self.watchdog.clone(),
             on_change: self.on_change.clone(),
             resources: self.resources.0.clone(),

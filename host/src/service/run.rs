@@ -11,18 +11,20 @@ mod resources;
 use std::env;
 use std::io::{self, Error};
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use coracle_service::{Action, Agent, Details, Event, State, Step};
 use coracle_store::lock::{Place, now};
 
+use super::control::{self, Answer, Request};
 use super::install;
-use super::site::Site;
+use super::site::{self, Site, Spec};
 use super::units::Units;
 use super::watchdog::Watchdog;
+use crate::hold;
 use crate::os::thread::JoinHandle;
 use crate::settings::servers::ServersArguments;
 use crate::system::signals;
@@ -38,13 +40,10 @@ use resources::Resources;
 /// Runs the agent of a service until a signal.
 pub fn run(name: &str, servers: &ServersArguments) -> io::Result<ExitCode> {
     let site = Site::new(name)?;
-    let spec = site.load()?.ok_or_else(|| {
-        let path = site.path();
-        Error::other(format!("there is no {}: see `coracle service add`", path.display()))
-    })?;
+    let spec = SharedSpec(Arc::new(Mutex::new(site.require()?)));
     let record = site.lock_agent()?;
     let record = record.ok_or_else(|| Error::other(format!("{name} has an agent already")))?;
-    let definition = spec.definition.clone();
+    let definition = spec.get().definition;
     // An agent that was started by hand need not be the program that the units name.
     let systemd =
         Systemd::find(&site.config.path).filter(|_| env::var_os("NOTIFY_SOCKET").is_some());
@@ -56,23 +55,46 @@ pub fn run(name: &str, servers: &ServersArguments) -> io::Result<ExitCode> {
     let (sender, inputs) = channel();
     let inbox = Inbox(sender);
     heed_signals(systemd, inbox.clone())?;
+    serve(&site, spec.clone(), inbox.clone())?;
     logging::hurry();
+    let watchdog = |path| Watchdog::new(path, &hold::own_directory(), &site.unique_name());
     let mut runner = Runner {
-        announcer: Announcer::new(&site, &definition)?,
+        spec: spec.clone(),
+        flaws: Vec::new(),
+        hook_failure: None,
+        announcer: Announcer::new(&site, spec.clone(), inbox.clone())?,
         readiness: Readiness::watch(&site, &spec, units.clone(), &inbox)?,
         has_standby: false,
         details: Details::new(&definition),
         publisher: cluster.publisher()?,
         queue: Queue::new(cluster.clone(), &definition, record, inbox.clone())?,
         resources: Resources::new(site.clone(), definition.clone(), units.clone(), inbox.clone())?,
-        watchdog: definition.watchdog.clone().map(Watchdog::new),
+        watchdog: definition.watchdog.as_deref().map(watchdog).transpose()?,
         agent: Agent::new(&site.machine, definition.clone()),
         inputs,
     };
-    readiness::watch_flaws(site, spec, units, &inbox)?;
+    readiness::watch_flaws(site.clone(), spec, units, &inbox)?;
     cluster.watch(definition.ttl(), inbox)?;
     while runner.turn()? {}
-    runner.finish().map(|()| ExitCode::SUCCESS)
+    runner.finish().and_then(|()| site::delete(&site.socket())).map(|()| ExitCode::SUCCESS)
+}
+
+/// Answers this machine's commands, with the event loop's help.
+fn serve(site: &Site, spec: SharedSpec, inbox: Inbox) -> io::Result<()> {
+    let own = site.clone();
+    control::serve(site, move |request| {
+        let (reply, replied) = channel();
+        inbox.send(match request {
+            Request::Definition => {
+                return serde_json::to_value(spec.get().definition).map_err(|why| why.to_string());
+            }
+            Request::IsActive => Input::IsActive(reply),
+            Request::Reload => {
+                Input::Reload(Box::new(own.require().map_err(|why| why.to_string())?), reply)
+            }
+        });
+        replied.recv().unwrap_or_else(|_| Err("the agent is exiting".to_owned()))
+    })
 }
 
 /// Ends the agent at a signal. A stop may take any time, except while the machine shuts down.
@@ -98,6 +120,7 @@ fn heed_signals(systemd: Option<Systemd>, inbox: Inbox) -> io::Result<()> {
 /// An agent, and its connections to the machine and the cluster.
 struct Runner {
     agent: Agent,
+    spec: SharedSpec,
     inputs: Receiver<Input>,
     announcer: Announcer,
     publisher: Publisher,
@@ -106,6 +129,9 @@ struct Runner {
     /// Whether another machine is in the queue.
     has_standby: bool,
     details: Details,
+    flaws: Vec<String>,
+    /// Why the latest run of the hook has failed.
+    hook_failure: Option<String>,
     resources: Resources,
     watchdog: Option<Watchdog>,
 }
@@ -118,12 +144,35 @@ enum Input {
     /// The place that the request with this number has got.
     Place(u64, Arc<Place>),
     Finding(Finding),
-    /// All current flaws of the definition.
-    Flaws(Vec<String>),
+    /// All current flaws of the definition, and the service that its ready check names.
+    Flaws {
+        flaws: Vec<String>,
+        follows: Option<String>,
+    },
+    /// The hook has run, and has failed for this reason.
+    Hook(Option<String>),
+    /// A request for whether the service runs here.
+    IsActive(Sender<Answer>),
+    /// A request to take this definition.
+    Reload(Box<Spec>, Sender<Answer>),
     /// The machine shuts down, and the service has not stopped in time.
     OutOfTime,
     /// The place has news.
     Wake,
+}
+
+/// The current definition, which can change while the agent runs.
+#[derive(Clone)]
+struct SharedSpec(Arc<Mutex<Spec>>);
+
+impl SharedSpec {
+    fn get(&self) -> Spec {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn replace(&self, spec: Spec) -> Spec {
+        std::mem::replace(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner), spec)
+    }
 }
 
 /// The other threads' way to the event loop.
@@ -179,15 +228,54 @@ impl Runner {
             }
             Input::Place(request, place) => self.queue.adopt(request, place)?,
             Input::Finding(finding) => self.readiness.take(finding),
-            Input::Flaws(flaws) if flaws != self.details.warnings => {
-                self.announcer.warn(&flaws);
-                self.details.warnings = flaws;
-                self.publisher.send(None, &self.details);
+            Input::Flaws { flaws, follows } => {
+                if flaws != self.flaws {
+                    self.announcer.warn(&flaws);
+                }
+                self.flaws = flaws;
+                self.update_details(|details| details.follows = follows);
+            }
+            Input::Hook(failure) => {
+                self.hook_failure = failure;
+                self.update_details(|_| {});
+            }
+            Input::IsActive(reply) => {
+                let is_held = self.agent.deadlines().is_some_and(|it| now() < it.stop);
+                let is_active = is_held && self.agent.report().state == State::Running;
+                // The command may have given up.
+                let _sent = reply.send(Ok(is_active.into()));
+            }
+            Input::Reload(spec, reply) => {
+                let _sent = reply.send(self.reload(*spec).map(Into::into));
             }
             Input::OutOfTime => return Err(Error::other(OUT_OF_TIME)),
-            Input::Outcome(..) | Input::Flaws(_) | Input::Wake => {}
+            Input::Outcome(..) | Input::Wake => {}
         }
         Ok(())
+    }
+
+    fn reload(&mut self, spec: Spec) -> Result<(), String> {
+        if spec == self.spec.get() {
+            return Ok(());
+        }
+        let definition = spec.definition.clone();
+        self.agent.redefine(definition.clone(), now())?;
+        self.resources.redefine(definition.clone());
+        if self.spec.replace(spec).definition.on_change != definition.on_change {
+            self.hook_failure = None;
+        }
+        self.update_details(|details| details.define(&definition));
+        self.queue.stamp(&definition).map_err(|why| why.to_string())
+    }
+
+    /// Publishes the details, if this or the warnings change them.
+    fn update_details(&mut self, change: impl FnOnce(&mut Details)) {
+        let old = self.details.clone();
+        self.details.warnings = self.flaws.iter().chain(&self.hook_failure).cloned().collect();
+        change(&mut self.details);
+        if self.details != old {
+            self.publisher.send(None, &self.details);
+        }
     }
 
     fn act(&mut self, action: Action) -> io::Result<()> {
@@ -198,14 +286,19 @@ impl Runner {
             Action::Start(step) => {
                 // The timeout must be short before anything starts.
                 if step == Step::Guard
-                    && let Err(why) = self.feed(true)
+                    && let Err(why) = self.arm_watchdog()
                 {
                     self.agent.handle(Event::Done(Err(why.to_string())), now());
                     return Ok(());
                 }
                 self.resources.start(step, self.agent.deadlines(), self.agent.report().token)
             }
-            Action::Stop(step) => self.resources.stop(step),
+            Action::Stop(step) => {
+                if step == Step::Guard && self.agent.report().state.is_active() {
+                    self.readiness.forget_units();
+                }
+                self.resources.stop(step)
+            }
             Action::Check => self.resources.check(),
             Action::Publish(report) => {
                 self.details.note(&report);
@@ -218,17 +311,17 @@ impl Runner {
 
     fn check_readiness(&mut self) {
         let is_active = self.agent.report().state.is_active();
-        let fed = self.feed(false).map_err(|why| why.to_string());
+        let fed = self.watchdog.as_mut().map_or(Ok(()), |it| it.feed(self.agent.feed(now())));
+        let fed = fed.map_err(|why| why.to_string());
         let verdict = self.readiness.verdict(is_active, self.has_standby);
         self.agent.handle(Event::Ready(fed.and(verdict)), now());
     }
 
-    fn feed(&mut self, is_required: bool) -> io::Result<()> {
-        match (&mut self.watchdog, self.agent.feed(now())) {
-            (Some(watchdog), Some(grant)) => watchdog.feed(grant),
-            (Some(_), None) if is_required => Err(Error::other("the watchdog may not be fed")),
-            _ => Ok(()),
-        }
+    fn arm_watchdog(&mut self) -> io::Result<()> {
+        let Some(watchdog) = &mut self.watchdog else { return Ok(()) };
+        watchdog.arm(
+            self.agent.feed(now()).ok_or_else(|| Error::other("the watchdog may not be fed"))?,
+        )
     }
 
     fn finish(self) -> io::Result<()> {

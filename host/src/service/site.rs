@@ -91,6 +91,17 @@ impl Site {
         Ok(Some(spec))
     }
 
+    /// Reads the definition of a service that must exist.
+    ///
+    /// # Errors
+    /// Those of [`load`](Self::load), or when there is none.
+    pub fn require(&self) -> io::Result<Spec> {
+        self.load()?.ok_or_else(|| {
+            let path = self.path();
+            Error::other(format!("there is no {}: see `coracle service add`", path.display()))
+        })
+    }
+
     /// Reads a definition that is replaced or removed. A damaged one must not prevent that.
     ///
     /// # Errors
@@ -139,6 +150,22 @@ impl Site {
         self.runtime_file("held")
     }
 
+    /// The socket of its agent. A socket's path is short, so the name is a checksum.
+    pub fn socket(&self) -> PathBuf {
+        let service = crc32fast::hash(self.service.as_bytes());
+        hold::own_directory().join(format!(".{service:08x}.{:08x}.socket", self.config_checksum()))
+    }
+
+    /// The file that exists while the stop of a unit, or of the command, is not confirmed.
+    pub fn record(&self, part: &str) -> PathBuf {
+        self.runtime_file(&format!("{:08x}.record", crc32fast::hash(part.as_bytes())))
+    }
+
+    /// A name that no other service on this machine has, which may have several configurations.
+    pub fn unique_name(&self) -> String {
+        format!("{}.{:08x}", self.service, self.config_checksum())
+    }
+
     /// Opens and locks the file that admits one agent, or returns `None` if one runs.
     ///
     /// # Errors
@@ -171,10 +198,13 @@ impl Site {
         self.config.directory().join("services")
     }
 
-    /// One machine may have several configurations. No claim of `hold` starts with a dot.
+    /// No claim of `hold` starts with a dot.
     fn runtime_file(&self, kind: &str) -> PathBuf {
-        let config = crc32fast::hash(self.config.path.as_os_str().as_bytes());
-        hold::own_directory().join(format!(".{}.{config:08x}.{kind}", self.service))
+        hold::own_directory().join(format!(".{}.{kind}", self.unique_name()))
+    }
+
+    fn config_checksum(&self) -> u32 {
+        crc32fast::hash(self.config.path.as_os_str().as_bytes())
     }
 }
 

@@ -8,14 +8,23 @@ use coracle_service::{Definition, Details, ServiceStatus};
 
 use super::site::{self, Site, Spec};
 use super::units::Units;
+use super::unkillable::Examiner;
 use super::{connect, flaws, interfaces};
 use crate::hold::guard::Account;
 use crate::operate::health::date;
 use crate::settings::servers::ServersArguments;
 use crate::text::print::complain;
 
+/// What the cluster knows about a service that is being added.
+#[derive(Default)]
+pub struct Known {
+    /// Whether it runs with these resources already, so that a flaw is only a warning.
+    pub is_established: bool,
+    pub is_in_maintenance: bool,
+}
+
 /// Checks a service that is to replace `old` on this machine.
-pub fn check(site: &Site, spec: &Spec, old: Option<&Definition>) -> io::Result<()> {
+pub fn check(site: &Site, spec: &Spec, old: Option<&Definition>) -> io::Result<Known> {
     let definition = &spec.definition;
     definition.validate().map_err(Error::other)?;
     if let Some(prefer) = &definition.prefer {
@@ -24,7 +33,7 @@ pub fn check(site: &Site, spec: &Spec, old: Option<&Definition>) -> io::Result<(
     check_machine(site, definition)?;
     check_addresses(site, definition, old)?;
     if let Some(units) = Units::of(site, definition)? {
-        units.check_suitable(definition.watchdog.is_some())?;
+        units.check_suitable()?;
         let ordered: Vec<_> = old.iter().flat_map(|old| old.units()).collect();
         units.misordered(&ordered)?.map_or(Ok(()), |why| Err(Error::other(why)))?;
     }
@@ -44,11 +53,20 @@ pub fn check(site: &Site, spec: &Spec, old: Option<&Definition>) -> io::Result<(
         account.check_program(program.as_ref()).map_err(named)?;
     }
     flaws::of_checks(spec)?.map_or(Ok(()), |why| Err(Error::other(why)))?;
-    check_cluster(site, definition)
+    let mut known = check_cluster(site, definition)?;
+    known.is_established |= old.is_some_and(|old| old.needs_restart(definition).is_none());
+    let misplaced = interfaces::misplaced(&interfaces::all()?, definition);
+    for flaw in Examiner::new(site, definition)?.declared_flaw()?.into_iter().chain(misplaced) {
+        if !known.is_established {
+            return Err(Error::other(flaw));
+        }
+        complain(format_args!("warning: {flaw}"));
+    }
+    Ok(known)
 }
 
 /// Each of two services would activate a shared resource on its own machine.
-fn check_cluster(site: &Site, definition: &Definition) -> io::Result<()> {
+fn check_cluster(site: &Site, definition: &Definition) -> io::Result<Known> {
     let read = connect(&ServersArguments::default())
         .and_then(|mut client| ServiceStatus::read_all(&mut client, date()).map_err(Error::other));
     let all = read.unwrap_or_else(|why| {
@@ -65,20 +83,21 @@ fn check_cluster(site: &Site, definition: &Definition) -> io::Result<()> {
             )));
         }
     }
-    Ok(())
+    let same = all.iter().map(|it| &it.summary).find(|it| it.service == site.service);
+    Ok(same.map_or_else(Known::default, |same| Known {
+        is_established: same.machines.iter().any(|it| it.digest == definition.digest()),
+        is_in_maintenance: same.maintenance,
+    }))
 }
 
 /// Two agents would stop each other's resources.
 fn check_machine(site: &Site, definition: &Definition) -> io::Result<()> {
     for other in site.others()? {
         let Some(theirs) = other.load()?.map(|it| it.definition) else { continue };
-        let shared = definition.resources.iter().filter(|own| {
+        let mut shared = definition.resources.iter().filter(|own| {
             !matches!(own, coracle_service::Resource::Command(_))
                 && theirs.resources.iter().any(|it| it.collides(own))
         });
-        let device = definition.watchdog.iter().filter(|it| theirs.watchdog.as_ref() == Some(it));
-        let mut shared =
-            shared.map(ToString::to_string).chain(device.map(|it| it.display().to_string()));
         if let Some(shared) = shared.next() {
             return Err(Error::other(format!("{shared} belongs to the service {}", other.service)));
         }
@@ -102,7 +121,8 @@ fn check_addresses(site: &Site, new: &Definition, old: Option<&Definition>) -> i
                 "{name} has {ip} already: remove it there, or choose a free address"
             )));
         }
-        interfaces::choose(&interfaces, address, new.interface.as_deref()).map_err(Error::other)?;
+        interfaces::choose(&interfaces, address, new.interface_of(address))
+            .map_err(Error::other)?;
     }
     Ok(())
 }

@@ -51,9 +51,50 @@ pub fn all(site: &Site, definition: &Definition) -> io::Result<Vec<(String, Stri
     }
     for (index, unit) in units.iter().enumerate() {
         let path = format!("{unit}.d/{}", drop_in_name(service));
-        files.push((path, drop_in(site, unit, &units[..index])));
+        let mut text = drop_in(site, unit, &units[..index]);
+        if definition.watchdog.is_some() && unit.ends_with(".service") {
+            let record = site.record(unit);
+            text += "# coracle confirms each stop.\n";
+            text += &recorder("ExecCondition", ": >", &record)?;
+            text += &stop_recorders(&record)?;
+        }
+        files.push((path, text));
     }
     Ok(files)
+}
+
+/// The drop-in under which a unit starts nothing, so that its stop commands can run once more.
+pub fn stop_only(record: &Path) -> io::Result<String> {
+    Ok(format!(
+        "# Written by coracle's agent while it repeats the stop of this unit.
+[Unit]
+ConditionPathExists=
+AssertPathExists=
+StartLimitIntervalSec=0
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+Restart=no
+ExitType=main
+ExecCondition=
+ExecStartPre=
+ExecStart=
+ExecStartPost=
+{}",
+        stop_recorders(record)?
+    ))
+}
+
+/// systemd skips the rest of a list after a command that fails.
+fn stop_recorders(record: &Path) -> io::Result<String> {
+    let line = |list, word| recorder(list, &format!("test ! -e \"$$1\" || echo {word} >>"), record);
+    Ok(line("ExecStop", STOPPED)? + &line("ExecStopPost", CLEANED)?)
+}
+
+/// A command that writes to a unit's record, outside the unit's sandbox.
+fn recorder(list: &str, script: &str, record: &Path) -> io::Result<String> {
+    Ok(format!("{list}=+/bin/sh -c '{script}\"$$1\"' {RECORDER} {}\n", quoted_path(record)?))
 }
 
 fn agent(site: &Site, program: &str, clear: &str) -> io::Result<String> {
@@ -108,6 +149,8 @@ ExecStart={program} guard unit {} -- {services}
 {kill}{clear}SuccessExitStatus=SIGKILL
 TimeoutStopSec=10
 Nice=-15
+# In a slice of its own, the weight would not count against the service.
+Slice=system.slice
 CPUWeight=10000
 ",
         fifo.display(),
@@ -159,3 +202,8 @@ fn quoted(word: &str) -> String {
 }
 
 const HEAD: &str = "# Written by `coracle service add`, and deleted by `coracle service remove`.";
+/// The name under which the drop-in's own commands run.
+pub const RECORDER: &str = "coracle-record";
+/// The lines that they write after `ExecStop=` and after `ExecStopPost=`.
+pub const STOPPED: &str = "stopped";
+pub const CLEANED: &str = "cleaned";

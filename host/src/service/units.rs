@@ -1,9 +1,9 @@
 //! Starts, stops and inspects a service's systemd units. All calls block.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Error};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,9 +11,10 @@ use std::time::{Duration, Instant};
 use coracle_service::{Definition, Event};
 
 use super::jobs;
+use super::properties::Properties;
 use super::site::Site;
 use super::unit_files::{agent_unit, guard_unit, is_ordered};
-use crate::hold::guard::units::{Escaped, escaped, kill_escaped};
+use crate::hold::guard::units::kill_escaped;
 use crate::system::systemd::Systemd;
 
 /// The units of a service, and their guard.
@@ -24,9 +25,6 @@ pub struct Units {
     guard: String,
     names: Vec<String>,
 }
-
-/// Some properties of a unit.
-struct Properties(BTreeMap<String, String>);
 
 impl Units {
     /// The units of a definition, if it has any.
@@ -45,9 +43,9 @@ impl Units {
         Ok(Some(Self { systemd, guard: guard_unit(&service), service, names }))
     }
 
-    /// Checks that all exist, and that a kill ends them unless there is a watchdog.
-    pub fn check_suitable(&self, has_watchdog: bool) -> io::Result<()> {
-        let names = "Id,LoadState,Type,ExecStart,ExecStartPre,RequiredBy,Accept,Triggers";
+    /// Checks that all exist, and start nothing else.
+    pub fn check_suitable(&self) -> io::Result<()> {
+        let names = "Id,LoadState,RequiredBy,Accept,Triggers";
         for (unit, it) in self.show(&self.names, names)? {
             let mut triggered = it.get("Triggers").split_whitespace();
             let unlisted = triggered.find(|other| !self.names.iter().any(|name| name == other));
@@ -64,11 +62,6 @@ impl Units {
                 format!(
                     "{target} requires {unit}, and would fail on a standby: remove that \
                      dependency, as with noauto in /etc/fstab"
-                )
-            } else if let Some(why) = it.why_unkillable().filter(|_| !has_watchdog) {
-                format!(
-                    "killing {unit} does not end it, because {why}. It needs self-fencing: add \
-                     --watchdog /dev/watchdog"
                 )
             } else {
                 continue;
@@ -92,16 +85,6 @@ impl Units {
             }
         }
         Ok(None)
-    }
-
-    /// Why a kill of the units would miss one of their processes, if it would.
-    pub fn escape(&self) -> io::Result<Option<String>> {
-        Ok(escaped(&self.names)?.first().map(|Escaped { unit, group, .. }| {
-            format!(
-                "{unit} moves a process out of its control group, to {group}, as `su -` does. Use \
-                 User= or setpriv instead, or add --watchdog /dev/watchdog"
-            )
-        }))
     }
 
     /// Why they could not be started under the guard, if so.
@@ -144,7 +127,7 @@ impl Units {
         let stopped = watched(|| self.systemd.control(&["stop", "--", unit]), hurry);
         let Err(error) = stopped else { return Ok(()) };
         // It may not exist.
-        if self.show(&[unit.to_owned()], "ActiveState")?.iter().all(|(_, it)| it.is_down()) {
+        if self.properties_of(unit, "ActiveState")?.is_down() {
             return Ok(());
         }
         log::warn!("{}: {error}", self.service);
@@ -242,6 +225,17 @@ impl Units {
         Ok(None)
     }
 
+    /// Some properties of each unit.
+    pub fn properties(&self, names: &str) -> io::Result<Vec<(&str, Properties)>> {
+        self.show(&self.names, names)
+    }
+
+    /// Some properties of one unit.
+    pub fn properties_of(&self, unit: &str, names: &str) -> io::Result<Properties> {
+        let properties = format!("--property={names}");
+        Ok(Properties::parse(&self.systemd.control(&["show", "--all", &properties, "--", unit])?))
+    }
+
     fn show<'a>(&self, units: &'a [String], names: &str) -> io::Result<Vec<(&'a str, Properties)>> {
         let properties = format!("--property={names}");
         let words = ["show", "--all", &properties, "--"].into_iter();
@@ -273,68 +267,6 @@ fn watched<T>(
     work()
 }
 
-impl Properties {
-    fn parse(text: &str) -> Self {
-        let mut all = BTreeMap::<String, String>::new();
-        // A unit with several commands has a line for each.
-        for (name, value) in text.lines().filter_map(|line| line.split_once('=')) {
-            all.entry(name.to_owned()).or_default().push_str(value);
-        }
-        Self(all)
-    }
-
-    fn get(&self, name: &str) -> &str {
-        self.0.get(name).map_or("", String::as_str)
-    }
-
-    fn is_down(&self) -> bool {
-        matches!(self.get("ActiveState"), "inactive" | "failed")
-    }
-
-    fn load_problem(&self, unit: &str) -> Option<String> {
-        match self.get("LoadState") {
-            "loaded" => None,
-            "not-found" => Some(format!("systemd has no unit {unit}")),
-            state => Some(format!("{unit} is {state}: see `systemctl status {unit}`")),
-        }
-    }
-
-    fn why_unkillable(&self) -> Option<String> {
-        let commands = [self.get("ExecStart"), self.get("ExecStartPre")].join(" ");
-        let mut programs = commands.split([' ', ';']).filter_map(|word| word.rsplit('/').next());
-        if let Some(program) = programs.find(|program| DELEGATORS.contains(program)) {
-            return Some(format!("it runs {program}, whose work continues outside the unit"));
-        }
-        (self.get("Type") == "oneshot").then(|| "it is of Type=oneshot".to_owned())
-    }
-
-    /// Whether its control group is populated, in any of the layouts that systemd supports.
-    fn has_processes(&self) -> bool {
-        let Some(group) = self.get("ControlGroup").strip_prefix('/') else { return false };
-        ["", "unified", "systemd"].iter().any(|layout| {
-            let directory = Path::new("/sys/fs/cgroup").join(layout).join(group);
-            let read = |file| fs::read_to_string(directory.join(file));
-            read("cgroup.events").is_ok_and(|events| events.contains("populated 1"))
-                || read("cgroup.procs").is_ok_and(|processes| !processes.is_empty())
-        })
-    }
-}
-
-/// Programs that start something outside their own control group.
-const DELEGATORS: [&str; 12] = [
-    "ctr",
-    "docker",
-    "docker-compose",
-    "incus",
-    "lxc",
-    "machinectl",
-    "mount",
-    "nerdctl",
-    "podman",
-    "podman-compose",
-    "systemd-run",
-    "virsh",
-];
 const CONFIRM_ATTEMPTS: u32 = 20;
 const CONFIRM_PAUSE: Duration = Duration::from_millis(25);
 const STOP_POLL: Duration = Duration::from_millis(250);

@@ -1,85 +1,224 @@
-//! Self-fencing: a watchdog device that resets the machine unless it is fed.
+//! Self-fencing: one watchdog device for all services of a machine.
+//!
+//! Each agent keeps its latest [`Grant`] in a file, which outlives it. The agent that has the
+//! folder's `owner` lock opens the device, and feeds it only while all grants allow that. When that
+//! agent exits or dies, another takes its place.
 
-use std::ffi::c_int;
-use std::fs::File;
-use std::io::{self, Error, Write};
-use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
-use std::path::PathBuf;
+mod device;
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Error, ErrorKind};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::thread;
 use std::time::Duration;
 
 use coracle_service::Grant;
 use coracle_store::lock::now;
-use nix::fcntl::OFlag;
-use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
-use super::site::about;
+use super::site::{self, about};
+use crate::hold;
 use crate::hold::guard::Fuse;
+use device::Device;
 
-/// A watchdog device. A FIFO or a file can stand in for it, and then only receives the writes.
+/// One service's share of a watchdog.
 pub struct Watchdog {
     path: PathBuf,
-    /// Opening it feeds it, so that waits for the first grant.
-    device: Option<File>,
-    /// The timeout in seconds, and when it was last fed.
-    fed: Option<(u32, Duration)>,
+    /// What all agents with this device share.
+    folder: PathBuf,
+    /// The file of this service's grant.
+    file: PathBuf,
+    /// What this agent has last written there.
+    written: Option<Permit>,
+    owner: Option<Owner>,
+}
+
+/// The right to feed the device.
+struct Owner {
+    /// It is closed before the lock is released.
+    device: Device,
+    fed: Option<Feed>,
+    _lock: File,
+}
+
+/// A [`Grant`] in a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+struct Permit {
+    seconds: u32,
+    before: Duration,
+}
+
+/// The latest feed.
+#[derive(Clone, Deserialize, Serialize)]
+struct Feed {
+    at: Duration,
+    /// The device's timeout.
+    seconds: u32,
+    /// What its owner has obeyed. Empty once it is disarmed.
+    permits: Vec<Permit>,
 }
 
 impl Watchdog {
-    pub const fn new(path: PathBuf) -> Self {
-        Self { path, device: None, fed: None }
+    /// Takes part under a `name` that is unique on this machine. `runtime` is the agents' directory.
+    pub fn new(path: &Path, runtime: &Path, name: &str) -> io::Result<Self> {
+        // Its driver may not be loaded yet. Under two names it admits only one agent, which is safe.
+        let real = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+        let real = if real == Path::new("/dev/watchdog") { "/dev/watchdog0".into() } else { real };
+        let checksum = crc32fast::hash(real.as_os_str().as_bytes());
+        let folder = runtime.join(format!(".watchdog.{checksum:08x}"));
+        hold::prepare(&folder).map_err(|error| about(&folder, &error))?;
+        let file = folder.join(format!("{name}.{GRANT}"));
+        Ok(Self { path: path.to_owned(), folder, file, written: None, owner: None })
     }
 
-    /// Feeds it, unless that was just done with the same timeout.
-    pub fn feed(&mut self, grant: Grant) -> io::Result<()> {
-        let pause = Duration::from_secs(grant.seconds.into()) / 10;
-        if self.fed.is_some_and(|(seconds, at)| seconds == grant.seconds && now() < at + pause) {
+    /// Passes the agent's grant on, and feeds the device if that is this agent's job. Before the
+    /// first grant, that of the agent before stands.
+    ///
+    /// # Errors
+    /// If the device should be fed, and is not.
+    pub fn feed(&mut self, grant: Option<Grant>) -> io::Result<()> {
+        let revoked = self.written.map(|permit| Permit { before: Duration::ZERO, ..permit });
+        let permit = grant.map(|Grant { seconds, before }| Permit { seconds, before }).or(revoked);
+        if permit != self.written {
+            write(&self.file, &permit)?;
+            self.written = permit;
+        }
+        let fed = self.feed_if_owner()?;
+        let is_fed = fed.is_some_and(|it| now() < it.at + Duration::from_secs(it.seconds.into()));
+        if is_fed || grant.is_none() {
             return Ok(());
         }
-        let fed = match grant.before {
-            Duration::MAX => self.write(grant),
-            before => Fuse::before(before, || self.write(grant)),
-        };
-        fed.map_err(|error| about(&self.path, &error))
+        Err(self.error("it is not fed, because another service on this machine does not allow it"))
     }
 
-    /// Disarms it, unless its driver forbids that. The service must have stopped.
-    pub fn close(self) -> io::Result<()> {
-        let closed = self.device.map_or(Ok(()), |mut device| device.write_all(b"V"));
-        closed.map_err(|error| about(&self.path, &error))
-    }
-
-    fn write(&mut self, grant: Grant) -> io::Result<()> {
-        let device = match &mut self.device {
-            Some(device) => device,
-            closed @ None => closed.insert(
-                File::options()
-                    .append(true)
-                    .custom_flags(OFlag::O_NONBLOCK.bits())
-                    .open(&self.path)?,
-            ),
-        };
-        if self.fed.is_none_or(|(seconds, _)| seconds != grant.seconds)
-            && device.metadata()?.file_type().is_char_device()
-        {
-            self.fed = None;
-            let taken = set_timeout(device, grant.seconds)?;
-            if taken > grant.seconds && grant.before != Duration::MAX {
-                return Err(Error::other(format!("its shortest timeout is {taken}s: raise --ttl")));
+    /// Waits until the device obeys this grant, as it must before anything starts.
+    pub fn arm(&mut self, grant: Grant) -> io::Result<()> {
+        let end = now() + ARM_LIMIT;
+        loop {
+            self.feed(Some(grant))?;
+            let obeys = |fed: &Feed| self.written.is_some_and(|own| fed.permits.contains(&own));
+            match read::<Feed>(&self.folder.join(FED))?.filter(obeys) {
+                Some(Feed { seconds, .. }) if seconds > grant.seconds => {
+                    return Err(
+                        self.error(&format!("its shortest timeout is {seconds}s: raise --ttl"))
+                    );
+                }
+                Some(_) => return Ok(()),
+                None if end < now() => return Err(self.error("the agent that feeds it hangs")),
+                None => thread::sleep(ARM_POLL),
             }
         }
-        device.write_all(b".")?;
-        self.fed = Some((grant.seconds, now()));
-        Ok(())
+    }
+
+    /// Leaves after the service has stopped, and disarms the device if all others have too.
+    pub fn close(mut self) -> io::Result<()> {
+        // Otherwise two agents that exit together could each leave the device to the other.
+        let leaving = self.open("leaving")?;
+        leaving.lock()?;
+        site::delete(&self.file)?;
+        self.become_owner()?;
+        let Some(mut owner) = self.owner.take() else { return Ok(()) };
+        let armed = read::<Feed>(&self.folder.join(FED))?.filter(|fed| !fed.permits.is_empty());
+        let are_stopped = self.permits()?.iter().all(|permit| permit.before == Duration::MAX);
+        let Some(fed) = armed.filter(|_| are_stopped) else { return Ok(()) };
+        write(&self.folder.join(FED), &Feed { permits: Vec::new(), ..fed })?;
+        owner.device.disarm().map_err(|error| about(&self.path, &error))
+    }
+
+    /// Returns the latest feed, by any agent.
+    fn feed_if_owner(&mut self) -> io::Result<Option<Feed>> {
+        self.become_owner()?;
+        let Some(mut owner) = self.owner.take() else { return read(&self.folder.join(FED)) };
+        let fed = self.feed_as(&mut owner);
+        let latest = owner.fed.clone();
+        // The others must learn for themselves why it cannot be opened.
+        self.owner = Some(owner).filter(|owner| owner.device.is_open());
+        fed.map(|()| latest)
+    }
+
+    fn feed_as(&self, owner: &mut Owner) -> io::Result<()> {
+        let (permits, at) = (self.permits()?, now());
+        let Some(before) = permits.iter().map(|permit| permit.before).min() else { return Ok(()) };
+        let is_recent = owner.fed.as_ref().is_some_and(|fed| {
+            fed.permits == permits && at < fed.at + Duration::from_secs(fed.seconds.into()) / 10
+        });
+        if is_recent || before < at + SLACK {
+            return Ok(());
+        }
+        let timeouts: Vec<_> = permits.iter().map(|permit| permit.seconds).collect();
+        let seconds = match before {
+            Duration::MAX => owner.device.feed(&timeouts),
+            before => Fuse::before(before, || owner.device.feed(&timeouts)),
+        };
+        let seconds = seconds.map_err(|error| about(&self.path, &error))?;
+        write(&self.folder.join(FED), owner.fed.insert(Feed { at, seconds, permits }))
+    }
+
+    fn become_owner(&mut self) -> io::Result<()> {
+        if self.owner.is_some() {
+            return Ok(());
+        }
+        let lock = self.open("owner")?;
+        match lock.try_lock() {
+            Ok(()) => {
+                let device = Device::new(self.path.clone());
+                self.owner = Some(Owner { device, fed: None, _lock: lock });
+                Ok(())
+            }
+            Err(TryLockError::WouldBlock) => Ok(()),
+            Err(TryLockError::Error(error)) => Err(about(&self.folder, &error)),
+        }
+    }
+
+    /// Those of all services, with the shortest timeout first.
+    fn permits(&self) -> io::Result<Vec<Permit>> {
+        let mut permits = Vec::new();
+        for entry in fs::read_dir(&self.folder).map_err(|error| about(&self.folder, &error))? {
+            let path = entry?.path();
+            if path.extension().is_some_and(|kind| kind == GRANT) {
+                permits.extend(read::<Permit>(&path)?);
+            }
+        }
+        permits.sort();
+        Ok(permits)
+    }
+
+    fn open(&self, name: &str) -> io::Result<File> {
+        let path = self.folder.join(name);
+        let file = File::options().append(true).create(true).mode(0o600).open(&path);
+        file.map_err(|error| about(&path, &error))
+    }
+
+    fn error(&self, why: &str) -> Error {
+        about(&self.path, &Error::other(why))
     }
 }
 
-/// Returns the timeout that the driver has chosen.
-#[allow(unsafe_code, reason = "only an ioctl sets a watchdog's timeout")]
-fn set_timeout(device: &File, seconds: u32) -> io::Result<u32> {
-    const WDIOC_SETTIMEOUT: Opcode = opcode::read_write::<c_int>(b'W', 6);
-    let mut timeout = seconds.cast_signed();
-    // SAFETY: the request reads and writes one `int`, which outlives the call.
-    unsafe { ioctl(device, Updater::<WDIOC_SETTIMEOUT, c_int>::new(&mut timeout)) }
-        .map_err(|error| Error::other(format!("its timeout cannot be {seconds}s: {error}")))?;
-    Ok(timeout.unsigned_abs())
+fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+    let value = match fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        bytes => bytes.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
+    };
+    value.map(Some).map_err(|error| about(path, &error))
 }
+
+/// Replaces a file atomically. It need not survive a reset.
+fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
+    let new = path.with_extension("new");
+    let written = fs::write(&new, serde_json::to_vec(value)?).and_then(|()| fs::rename(&new, path));
+    written.map_err(|error| about(path, &error))
+}
+
+const GRANT: &str = "grant";
+const FED: &str = "fed";
+/// The least time that a feed gets before the fuse kills this process.
+const SLACK: Duration = Duration::from_millis(200);
+/// Several turns of an idle agent.
+const ARM_LIMIT: Duration = Duration::from_secs(1);
+const ARM_POLL: Duration = Duration::from_millis(5);
+
+#[cfg(test)]
+mod tests;

@@ -129,13 +129,15 @@ impl Placement {
             self.keeps_until = now + YIELD_PAUSE;
             return true;
         }
-        self.behind().any(|it| Some(it) == self.prefer.as_deref() && view.fitness(it) == Fitness::Fit)
+        self.behind()
+            .any(|it| Some(it) == self.prefer.as_deref() && view.fitness(it) == Fitness::Fit)
     }
 
     /// Why the holder should hand over, if it should and another machine is ready.
     pub(super) fn reason_to_move(&self, now: Duration) -> Option<&'static str> {
         let is_ready = |target: &str| self.behind().any(|machine| machine == target);
-        let is_target = |target: &str| self.view.iter().flat_map(View::targets).any(|it| it == target);
+        let is_target =
+            |target: &str| self.view.iter().flat_map(View::targets).any(|it| it == target);
         let has_waited = self.preferred_since.zip(self.failback).is_some_and(|(a, b)| a + b <= now);
         if self.ordered_target().is_some_and(is_ready) {
             Some(BY_REQUEST)

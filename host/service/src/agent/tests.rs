@@ -444,7 +444,10 @@ fn checks_and_policies_change_without_a_stop() {
         let new = definition(json!({"check": check, "restarts": 5, "prefer": "a"}));
         bench.agent.redefine(new.clone(), bench.now).unwrap();
         assert_eq!(bench.settle(), [Check]);
-        assert_eq!((&bench.agent.report().digest, bench.agent.report().health), (&new.digest(), health));
+        assert_eq!(
+            (&bench.agent.report().digest, bench.agent.report().health),
+            (&new.digest(), health)
+        );
     }
     let digest = bench.agent.report().digest.clone();
     for options in [json!({"ttl": "5s"}), json!({"watchdog": "/w"}), json!({"resources": []})] {

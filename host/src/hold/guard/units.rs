@@ -76,12 +76,17 @@ pub fn kill_escaped(units: &[String]) -> io::Result<bool> {
     }
 }
 
+/// The group in systemd's hierarchy, given the text of a `/proc/PID/cgroup`.
+pub fn control_group(groups: &str) -> Option<&str> {
+    let group = |prefix| groups.lines().find_map(|line| Some(line.split_once(prefix)?.1));
+    group(":name=systemd:").or_else(|| group("0::"))
+}
+
 /// The scope of a process, given the text of its `/proc/PID/cgroup`, unless that is part of the unit.
 ///
 /// A process in another service is not ours: that one has the same slack by chance.
 fn foreign_group(groups: &str, unit: &str) -> Option<String> {
-    let group = |prefix| groups.lines().find_map(|line| Some(line.split_once(prefix)?.1));
-    let group = group(":name=systemd:").or_else(|| group("0::"))?;
+    let group = control_group(groups)?;
     let is_foreign = group.ends_with(".scope") && group.split('/').all(|part| part != unit);
     is_foreign.then(|| group.rsplit('/').next().unwrap_or(group).to_owned())
 }

@@ -3,11 +3,13 @@
 use std::io;
 use std::mem;
 use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
 use std::time::{Duration, Instant};
 
-use coracle_service::{Definition, Health, Report, State, View};
+use coracle_service::{Health, Report, State, View};
 
-use super::{say, spawn};
+use super::{Inbox, Input, SharedSpec, say, spawn};
 use crate::os::thread::JoinHandle;
 use crate::service::shell;
 use crate::service::site::Site;
@@ -20,6 +22,10 @@ pub struct Announcer {
     /// When systemd's watchdog was last pinged.
     alive: Instant,
     last: Change,
+    /// The token of the last turn in which the service has come up.
+    settled_token: u64,
+    /// Why the service came here. It may be corrected when the last holder's report arrives.
+    cause: Arc<Mutex<String>>,
     has_conflict: bool,
     hooks: SyncSender<Change>,
     thread: JoinHandle<()>,
@@ -29,17 +35,23 @@ pub struct Announcer {
 struct Change {
     state: State,
     health: Health,
-    /// Only text from this machine, since the hook gets it.
     reason: String,
+    /// When it happened, if the service is just coming to this machine.
+    arrival: Option<Instant>,
 }
 
 impl Announcer {
-    pub fn new(site: &Site, definition: &Definition) -> io::Result<Self> {
+    pub fn new(site: &Site, spec: SharedSpec, inbox: Inbox) -> io::Result<Self> {
         let (hooks, changes) = sync_channel::<Change>(MOST_HOOKS);
-        let (Site { service, machine, .. }, hook) = (site.clone(), definition.on_change.clone());
+        let cause = Arc::new(Mutex::new(String::new()));
+        let (Site { service, machine, .. }, latest) = (site.clone(), Arc::clone(&cause));
         let thread = spawn("hook", move || {
-            for change in changes {
-                let Some(hook) = &hook else { continue };
+            for mut change in changes {
+                let Some(hook) = spec.get().definition.on_change else { continue };
+                if let Some(at) = change.arrival {
+                    thread::sleep(CAUSE_DELAY.saturating_sub(at.elapsed()));
+                    change.reason = defused(&latest.lock().unwrap_or_else(PoisonError::into_inner));
+                }
                 let variables = [
                     ("CORACLE_SERVICE", service.clone()),
                     ("CORACLE_MACHINE", machine.clone()),
@@ -47,9 +59,11 @@ impl Announcer {
                     ("CORACLE_HEALTH", change.health.to_string()),
                     ("CORACLE_REASON", change.reason),
                 ];
-                if let Err(why) = shell::run(hook, &variables, HOOK_TIMEOUT) {
-                    say(&service, format_args!("the command of --on-change has failed: {why}"));
-                }
+                let failure = shell::run(&hook, &variables, HOOK_TIMEOUT).err().map(|why| {
+                    format!("the command of --on-change has failed when {}: {why}", change.state)
+                });
+                failure.iter().for_each(|failure| say(&service, failure));
+                inbox.send(Input::Hook(failure));
             }
         })?;
         let notifier = Notifier::new();
@@ -60,6 +74,8 @@ impl Announcer {
             notifier,
             alive: Instant::now(),
             last: Change::default(),
+            settled_token: 0,
+            cause,
             has_conflict: false,
             hooks,
             thread,
@@ -72,7 +88,11 @@ impl Announcer {
             self.alive = Instant::now();
             self.notifier.tell("WATCHDOG=1");
         }
-        let Report { state, health, .. } = *report;
+        if let Some(cause) = &report.cause {
+            self.cause.lock().unwrap_or_else(PoisonError::into_inner).clone_from(cause);
+        }
+        let state = report.state;
+        let health = if state == State::Running { report.health } else { Health::Unchecked };
         if (state, health) == (self.last.state, self.last.health) {
             return;
         }
@@ -83,7 +103,13 @@ impl Announcer {
         line.extend((!reason.is_empty()).then(|| format!(": {reason}")));
         say(&self.service, &line);
         self.notifier.show(&line);
-        self.last = Change { state, health, reason };
+        let is_arriving = matches!(state, State::Starting | State::Running)
+            && reason.is_empty()
+            && report.token != self.settled_token;
+        if state == State::Running && health != Health::Pending {
+            self.settled_token = report.token;
+        }
+        self.last = Change { state, health, reason, arrival: is_arriving.then(Instant::now) };
         if self.hooks.try_send(self.last.clone()).is_err() {
             say(&self.service, "--on-change misses this change: its earlier runs have not ended");
         }
@@ -107,5 +133,12 @@ impl Announcer {
     }
 }
 
+/// Removes what a careless hook could pass to a shell, since the text comes from another machine.
+fn defused(cause: &str) -> String {
+    cause.chars().filter(|it| it.is_alphanumeric() || " .,:_-/@".contains(*it)).collect()
+}
+
+/// The lock can arrive a moment before the report that says why it was released.
+const CAUSE_DELAY: Duration = Duration::from_millis(250);
 const MOST_HOOKS: usize = 64;
 const HOOK_TIMEOUT: Duration = Duration::from_secs(60);

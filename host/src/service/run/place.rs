@@ -27,7 +27,7 @@ pub struct Queue {
     /// That of the agent before, while its places may be released.
     predecessor: Option<String>,
     /// Holds `who` for the next agent. Its file lock proves that the one before has ended.
-    _record: File,
+    record: File,
     /// Counts requests, so that a thread can tell that its own is outdated.
     request: Arc<AtomicU64>,
     place: Option<Arc<Place>>,
@@ -53,20 +53,25 @@ impl Queue {
         // to be stopped by the next agent.
         let stamp = format!("\n{}", definition.digest());
         let predecessor = earlier.strip_suffix(&stamp).filter(|_| definition.command().is_none());
-        record.set_len(0)?;
-        record.write_all_at(format!("{who}{stamp}").as_bytes(), 0)?;
-        Ok(Self {
+        let queue = Self {
             cluster,
             inbox,
             ttl: definition.ttl(),
             who,
             predecessor: predecessor.map(str::to_owned),
-            _record: record,
+            record,
             request: Arc::default(),
             place: None,
             pulse: Pulse::default(),
             releases: Vec::new(),
-        })
+        };
+        queue.stamp(definition).map(|()| queue)
+    }
+
+    /// Tells the next agent which definition this one runs.
+    pub fn stamp(&self, definition: &Definition) -> io::Result<()> {
+        self.record.set_len(0)?;
+        self.record.write_all_at(format!("{}\n{}", self.who, definition.digest()).as_bytes(), 0)
     }
 
     /// The status of the place, if there is one. Renewals end unless this is called regularly.

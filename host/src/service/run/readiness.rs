@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use coracle_service::{Check, Definition, Probe};
+use coracle_service::{Check, Definition, Details, Probe, READY_CHECK};
 
-use super::{Inbox, Input, spawn};
+use super::{Inbox, Input, SharedSpec, spawn};
 use crate::service::site::{Site, Spec};
 use crate::service::units::Units;
+use crate::service::unkillable::Examiner;
 use crate::service::{check, flaws, interfaces};
 
 /// What would keep the service from running here.
@@ -35,11 +36,11 @@ impl Readiness {
     /// Examines the machine, and starts threads that send later findings.
     pub fn watch(
         site: &Site,
-        spec: &Spec,
+        spec: &SharedSpec,
         units: Option<Arc<Units>>,
         inbox: &Inbox,
     ) -> io::Result<Self> {
-        let (definition, mut readiness) = (spec.definition.clone(), Self::default());
+        let (definition, mut readiness) = (spec.get().definition, Self::default());
         readiness.take(Finding::Network(network_problem(&definition)?));
         readiness.grace = definition.ttl() * 2 / 5;
         if definition.addresses().next().is_some() {
@@ -51,15 +52,16 @@ impl Readiness {
             let find = move || units.obstacle().map(Finding::Units);
             repeat(UNIT_INTERVAL, inbox, move || find().map(Input::Finding))?;
         }
-        if let Some(probe) = spec.ready_check.clone() {
-            readiness.check = Some(("the ready check has not passed yet".into(), STANDBY_FAILURES));
-            let (service, check) = (site.service.clone(), ready_check(probe));
-            repeat(check.interval.0, inbox, move || {
-                let why = check::run(&service, &check).err();
-                let problem = why.map(|why| format!("the ready check has failed: {why}"));
-                Ok(Input::Finding(Finding::Check(problem)))
-            })?;
+        if spec.get().ready_check.is_some() {
+            readiness.check = Some((format!("{READY_CHECK} has not passed yet"), STANDBY_FAILURES));
         }
+        let (service, spec) = (site.service.clone(), spec.clone());
+        repeat(CHECK_INTERVAL, inbox, move || {
+            let outcome = spec.get().ready_check.map(|it| check::run(&service, &ready_check(it)));
+            let why = outcome.and_then(Result::err);
+            let problem = why.map(|why| format!("{READY_CHECK} has failed: {why}"));
+            Ok(Input::Finding(Finding::Check(problem)))
+        })?;
         Ok(readiness)
     }
 
@@ -77,6 +79,11 @@ impl Readiness {
         }
     }
 
+    /// Forgets a problem of the units that a stop in progress may have caused. Each start looks again.
+    pub fn forget_units(&mut self) {
+        self.units = None;
+    }
+
     /// A service that `is_active` is not stopped for a unit file that is being replaced, nor for the
     /// ready check unless it `has_standby`.
     pub fn verdict(&self, is_active: bool, has_standby: bool) -> Result<(), String> {
@@ -91,30 +98,60 @@ impl Readiness {
     }
 }
 
-/// Starts a thread that sends the flaws of the definition.
+/// Starts a thread that sends the flaws of the definition, and the service that it follows.
 pub fn watch_flaws(
     site: Site,
-    spec: Spec,
+    shared: SharedSpec,
     units: Option<Arc<Units>>,
     inbox: &Inbox,
 ) -> io::Result<()> {
-    let (mut lasting, mut rounds) = (Vec::new(), (0..LASTING_ROUNDS).cycle());
-    repeat(FLAW_INTERVAL, inbox, move || {
-        if rounds.next() == Some(0) {
-            let order = units.as_ref().map(|units| units.misordered(&[])).transpose()?.flatten();
-            let ttl = flaws::of_ttl(&site, &spec.definition)?;
-            lasting = [order, ttl, flaws::of_checks(&spec)?].into_iter().flatten().collect();
+    let examiner = Examiner::new(&site, &shared.get().definition)?;
+    let (mut lasting, mut examined, mut rounds) = (Vec::new(), None, 0);
+    repeat(CHECK_INTERVAL, inbox, move || {
+        let spec = shared.get();
+        let is_new = examined.replace(spec.clone()).as_ref() != Some(&spec);
+        rounds = if is_new { 0 } else { (rounds + 1) % LASTING_ROUNDS };
+        if rounds % FLAW_ROUNDS != 0 {
+            return Ok(Input::Wake);
         }
-        let unfenced = units.as_ref().filter(|_| spec.definition.watchdog.is_none());
-        let escape = unfenced.map(|units| units.escape()).transpose()?.flatten();
-        Ok(Input::Flaws(lasting.iter().cloned().chain(escape).collect()))
+        if rounds == 0 {
+            let all = [
+                units.as_ref().map(|units| units.misordered(&[])).transpose()?.flatten(),
+                flaws::of_ttl(&site, &spec.definition)?,
+                flaws::of_checks(&spec)?,
+                interfaces::misplaced(&interfaces::all()?, &spec.definition),
+            ];
+            lasting = all.into_iter().flatten().collect();
+        }
+        let seen = || match examiner.look() {
+            Ok(sighting) => sighting.flaw,
+            Err(why) => Some(format!("its processes cannot be examined: {why}")),
+        };
+        let flaws =
+            lasting.iter().cloned().chain(examiner.declared_flaw()?.or_else(seen)).collect();
+        Ok(Input::Flaws { flaws, follows: followed(&site, &spec)? })
     })
+}
+
+/// The other service of this machine that the ready check names, or one of whose resources it names.
+fn followed(site: &Site, spec: &Spec) -> io::Result<Option<String>> {
+    let Some(Probe::Command(script)) = &spec.ready_check else { return Ok(None) };
+    let is_named = |name: &str| {
+        let mut words = script.split(|it: char| it.is_whitespace() || "'\";&|()".contains(it));
+        words.any(|word| word == name || Some(word) == name.strip_suffix(".service"))
+    };
+    let followed = site.others()?.into_iter().find(|other| {
+        // Its own agent reports a definition that is unreadable.
+        let theirs = other.load().ok().flatten().map(|it| Details::new(&it.definition).resources);
+        is_named(&other.service) || theirs.iter().flatten().any(|it| is_named(it))
+    });
+    Ok(followed.map(|other| other.service))
 }
 
 fn network_problem(definition: &Definition) -> io::Result<Option<String>> {
     let all = interfaces::all()?;
     Ok(definition.addresses().find_map(|address| {
-        match interfaces::choose(&all, address, definition.interface.as_deref()) {
+        match interfaces::choose(&all, address, definition.interface_of(address)) {
             Ok(it) => (!it.has_carrier).then(|| format!("{} has no carrier", it.name)),
             Err(why) => Some(why),
         }
@@ -150,9 +187,11 @@ fn repeat(
 const NETWORK_INTERVAL: Duration = Duration::from_millis(100);
 /// Units are examined less often, since that takes a process.
 const UNIT_INTERVAL: Duration = Duration::from_secs(5);
-const FLAW_INTERVAL: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Flaws are looked for after this many intervals, and when the definition changes.
+const FLAW_ROUNDS: u32 = 10;
 /// The order of the units takes many processes to find, and rarely changes.
-const LASTING_ROUNDS: u32 = 30;
+const LASTING_ROUNDS: u32 = 300;
 const STANDBY_FAILURES: u32 = 2;
 /// More, so that a standby with the same problem has left the queue by then.
 const HOLDER_FAILURES: u32 = 5;

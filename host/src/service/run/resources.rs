@@ -14,9 +14,12 @@ use super::{Inbox, Input, say, spawn};
 use crate::hold::guard::{Account, Deadline, Guarded, Reach, TOKEN, Task, TaskEvent};
 use crate::os::thread::JoinHandle;
 use crate::service::addresses::Addresses;
+use crate::service::containers::Part;
 use crate::service::site::{self, Site};
+use crate::service::stops::Stops;
 use crate::service::units::Units;
 use crate::service::{check, shell};
+use crate::system::systemd::Systemd;
 
 /// The parts of a service on this machine.
 pub struct Resources {
@@ -25,9 +28,13 @@ pub struct Resources {
     inbox: Inbox,
     /// Grows with each stop, which outdates all work in progress.
     generation: u64,
+    /// Replaced with the definition, which outdates a check in progress.
+    revision: Arc<()>,
     /// The deadlines that the guards have got.
     deadlines: Option<Deadlines>,
     units: Option<Arc<Units>>,
+    /// With a watchdog, what confirms each stop.
+    stops: Option<Arc<Stops>>,
     /// The guard of the units, which also removes the addresses.
     unit_guard: Option<Guarded>,
     /// Without units, a guard that only removes the addresses.
@@ -70,7 +77,10 @@ impl Resources {
             let Ok(Some(spec)) = other.load() else { continue };
             movable.extend(spec.definition.addresses().map(|it| it.ip()));
         }
+        let systemd = Systemd::find(&site.config.path).filter(|_| definition.watchdog.is_some());
         Ok(Self {
+            stops: systemd.map(|systemd| Arc::new(Stops::new(&site, systemd))),
+            revision: Arc::default(),
             site,
             definition,
             inbox,
@@ -84,6 +94,11 @@ impl Resources {
             addresses: Addresses::new(movable),
             inspection: None,
         })
+    }
+
+    /// Takes a definition that has the same resources.
+    pub fn redefine(&mut self, definition: Definition) {
+        (self.definition, self.revision) = (definition, Arc::default());
     }
 
     pub const fn is_current(&self, generation: u64) -> bool {
@@ -157,11 +172,20 @@ impl Resources {
                 return self.in_background(move || done(units.start_guard())).map(drop);
             }
             (Some(Resource::Unit(unit)), Some(units)) => {
-                return self.in_background(move || done(units.start(&unit))).map(drop);
+                let stops = self.stops_of(&unit);
+                if let Some(stops) = stops.clone() {
+                    let unit = unit.clone();
+                    spawn("observe", move || stops.observe(Part::Unit(&unit)))?;
+                }
+                let start = move || match stops {
+                    Some(stops) => stops.start(&units, &unit),
+                    None => units.start(&unit),
+                };
+                return self.in_background(move || done(start())).map(drop);
             }
             (None, None) => self.start_address_guard(deadlines),
             (Some(Resource::Address(address)), _) => {
-                self.addresses.add(address, self.definition.interface.as_deref(), Some(deadlines))
+                self.addresses.add(address, self.definition.interface_of(address), Some(deadlines))
             }
             (Some(Resource::Command(_) | Resource::Unit(_)), _) => {
                 self.start_command(deadlines, token)
@@ -173,6 +197,11 @@ impl Resources {
     /// Begins a stop. Its outcome arrives as an input, or from [`poll`](Self::poll).
     pub fn stop(&mut self, step: Step) -> io::Result<()> {
         (self.generation, self.inspection) = (self.generation + 1, None);
+        if step == Step::Guard
+            && let Some(Err(why)) = self.stops.as_deref().map(Stops::confirm_command)
+        {
+            return self.finish(Err(why));
+        }
         let process = match (self.resource(step), self.units.clone()) {
             (None, Some(units)) => {
                 // Without the FIFO, the guard cannot start again.
@@ -183,7 +212,12 @@ impl Resources {
                 return self.in_background(move || done(units.stop_guard())).map(drop);
             }
             (Some(Resource::Unit(unit)), Some(units)) => {
-                return self.in_background(move || done(units.stop(&unit))).map(drop);
+                let stops = self.stops_of(&unit);
+                let stop = move || match stops {
+                    Some(stops) => stops.stop(&units, &unit),
+                    None => units.stop(&unit),
+                };
+                return self.in_background(move || done(stop())).map(drop);
             }
             (Some(Resource::Address(address)), _) => {
                 let removed = self.addresses.remove(address);
@@ -201,8 +235,17 @@ impl Resources {
     /// Begins a health check.
     pub fn check(&self) -> io::Result<()> {
         let Some(check) = self.definition.check.clone() else { return Ok(()) };
-        let service = self.site.service.clone();
-        self.in_background(move || Some(Event::Checked(check::run(&service, &check)))).map(drop)
+        let (service, revision) = (self.site.service.clone(), Arc::downgrade(&self.revision));
+        let work = move || {
+            let outcome = check::run(&service, &check);
+            revision.upgrade().map(|_| Event::Checked(outcome))
+        };
+        self.in_background(work).map(drop)
+    }
+
+    /// systemd itself knows whether a mount or a socket is gone.
+    fn stops_of(&self, unit: &str) -> Option<Arc<Stops>> {
+        self.stops.clone().filter(|_| unit.ends_with(".service"))
     }
 
     /// The resource of a step; `None` for the guard.
@@ -229,6 +272,10 @@ impl Resources {
         let Some(task) = &self.task else { return Err(Error::other("there is no command")) };
         let variables =
             [("CORACLE_SERVICE", self.site.service.clone()), (TOKEN, token.to_string())];
+        if let Some(stops) = self.stops.clone() {
+            stops.begin(Part::Command)?;
+            spawn("observe", move || stops.observe(Part::Command))?;
+        }
         self.command = Some(Process::start(task, orderly(deadlines), &variables)?);
         Ok(())
     }
