@@ -21,6 +21,8 @@ class Booted(Machine):
     files: pathlib.Path
     # Further options of systemd-nspawn, from the next boot on.
     options = ""
+    # Variables for it.
+    variables = ""
 
     def first_process(self) -> list[str]:
         root, upper, work = (self.folder / name for name in ("root", "upper", "work"))
@@ -33,7 +35,7 @@ class Booted(Machine):
         groups = " ".join(str(group) for group in self.groups())
         command = f"""
             for group in {groups}; do mkdir $group && echo $$ >$group/cgroup.procs || exit; done
-            exec systemd-nspawn --directory={root} --machine=machine-{self.place} \\
+            exec env {self.variables} systemd-nspawn --directory={root} --machine=machine-{self.place} \\
                 --network-namespace-path=/run/netns/{self.network} --console=pipe \\
                 --capability=CAP_NET_ADMIN --register=no --keep-unit --resolv-conf=off {self.options} \\
                 --boot -- --unit=multi-user.target"""
@@ -165,7 +167,13 @@ def debians(
         else:
             (built,) = (TARGET / "packages").glob(f"coracle_*_{kind.stdout.strip()}.deb")
             shutil.copy(built, files / "home/pi")
-        debian: type[Booted] = type("Debian", (Booted,), {"files": files})
+        settings: dict[str, object] = {"files": files}
+        if "docker.io" in packages:
+            settings |= ENGINE_SETTINGS
+            for path, text in ENGINE_FILES.items():
+                (files / path).parent.mkdir(exist_ok=True)
+                (files / path).write_text(text)
+        debian: type[Booted] = type("Debian", (Booted,), settings)
         with machines(count, debian) as made:
             yield made
 
@@ -187,6 +195,17 @@ def archive(packages: Sequence[str]) -> pathlib.Path:
     return file
 
 
+# What Docker and Podman need inside a container.
+ENGINE_SETTINGS = {
+    "options": "--system-call-filter=bpf --system-call-filter=@keyring",
+    "variables": "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1",
+}
+ENGINE_FILES = {
+    "etc/docker/daemon.json": '{"iptables": false, "bridge": "none", "storage-driver": "vfs", "ip-forward": false}',
+    "etc/containers/storage.conf": '[storage]\ndriver = "vfs"\n'
+    'runroot = "/run/containers/storage"\ngraphroot = "/var/lib/containers/storage"\n',
+    "etc/containers/containers.conf": "[containers]\npids_limit = 0\ndefault_ulimits = []\ndefault_sysctls = []\n",
+}
 # The last invitation that was printed is typed at this line.
 PROMPT = "Invitation: <invitation>\n"
 KEY_PROMPT = "Key: <key>\n"

@@ -1,4 +1,4 @@
-"""Two Debian servers and a witness as an administrator runs them, with four services of real units."""
+"""Two Debian servers and a witness as an administrator runs them, with seven services of real units."""
 
 import contextlib
 import itertools
@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from booted import Booted
+from booted import BLOCK, Booted, section
 from pykit.checks import until, want
 from shop import V4, Shop, done, name, read
 
@@ -37,6 +37,10 @@ esac
     "[Install]\nWantedBy=multi-user.target\n",
     "/etc/systemd/system/bystander.service": "[Service]\nExecStart=sleep infinity\n"
     "[Install]\nWantedBy=multi-user.target\n",
+    # Like a volume that is made writable. Each line of /run/failures makes one stop fail.
+    "/etc/systemd/system/volume.service": "[Service]\nType=oneshot\nRemainAfterExit=yes\n"
+    "ExecStart=touch /run/writable\n"
+    "ExecStop=sh -c 'if test -s /run/failures; then sed -i 1d /run/failures; false; else rm -f /run/writable; fi'\n",
     "/etc/network/interfaces": "auto eth0\niface eth0 inet dhcp\n",
     "/etc/systemd/network/eth0.network": "[Match]\nName=eth0\n[Network]\nDHCP=ipv4\nLinkLocalAddressing=no\n",
     "/etc/NetworkManager/conf.d/eth0.conf": "[main]\nplugins=keyfile\n[device]\nkeep-configuration=no\n",
@@ -57,6 +61,11 @@ table ip filter {
 }
 """,
 }
+# The process of each container ignores SIGTERM, as a first process does by default.
+CONTAINERS = {"box.service": "busybox sleep 7001", "tin.service": "busybox sleep 7002"}
+IMAGES = """tar -C /usr -c bin/busybox >/root/image.tar &&
+    podman import --quiet --change 'CMD ["/bin/busybox", "sleep", "7001"]' /root/image.tar localhost/box &&
+    docker import --change 'CMD ["/bin/busybox", "sleep", "7002"]' /root/image.tar tin"""
 
 
 class Office(Shop):
@@ -65,6 +74,7 @@ class Office(Shop):
     packages = (
         *("nginx-light", "postgresql", "dbus", "libpam-systemd", "logrotate", "nftables", "dpkg-repack"),
         *("ifupdown", "isc-dhcp-client", "network-manager", "dnsmasq-base", "iputils-ping"),
+        *("docker.io", "podman", "busybox-static", "radvd", "curl"),
     )
 
     def __init__(self, made: list[Booted]) -> None:
@@ -75,6 +85,9 @@ class Office(Shop):
             "database": f"--address {DATABASE}/24 --interface eth0 --unit postgresql@{version}-main.service",
             "books": "--unit srv.mount --unit books.service --watchdog /var/watchdog",
             "desk": "--unit early.service --unit desk.socket --unit desk.service",
+            "box": "--unit box.service",
+            "tin": "--unit tin.service --watchdog /var/watchdog",
+            "volume": "--unit volume.service --watchdog /var/watchdog",
         }
         # Only on these does coracle control the units.
         self.enrolled: set[int] = set()
@@ -86,6 +99,10 @@ class Office(Shop):
         """Configures a new Debian."""
         for path, text in FILES.items():
             machine.write(path, text)
+        for _, path, text in BLOCK.findall(section("use/failover.md", "Recipes")):
+            machine.write(path, text)
+        # Otherwise each stop waits 90 s for a container that ignores it.
+        machine.write("/etc/systemd/system/box.service.d/quick.conf", "[Service]\nTimeoutStopSec=1\n")
         machine.write("/etc/nginx/sites-available/default", f"server {{ listen 80; return 200 {name(machine)}; }}\n")
         for unit in ("coracle", "coracle-service@", "coracle-guard@"):
             preload = "[Service]\nEnvironment=LD_PRELOAD=/usr/lib/clock.so\n"
@@ -95,8 +112,9 @@ class Office(Shop):
         script = f"""chmod +x /etc/init.d/books && chmod 600 /etc/NetworkManager/system-connections/* &&
             systemctl daemon-reload &&
             systemctl enable --now bystander nftables && systemctl enable early desk.socket &&
-            systemctl stop nginx 'postgresql*' && systemctl disable --now {" ".join(MANAGERS)}"""
-        done(machine, "sh", "-c", script + ("" if machine in self.servers else " nginx postgresql"))
+            systemctl stop nginx 'postgresql*' && systemctl disable --now radvd {" ".join(MANAGERS)}"""
+        unused = " nginx postgresql docker.socket docker containerd"
+        done(machine, "sh", "-c", script + (f" && {IMAGES}" if machine in self.servers else unused))
         self.use_manager(machine, MANAGERS[machine.place - 1])
         self.bystanders[machine.place] = self.bystander(machine)
 
@@ -175,14 +193,38 @@ class Office(Shop):
         first = pathlib.Path(f"/proc/{server.first()}")
         if resource == "srv.mount":
             return " /srv " in read(first / "mounts")
+        if resource == "volume.service":
+            return (first / "root/run/writable").exists()
+        if resource in CONTAINERS:
+            return self.has_container(server, CONTAINERS[resource])
         if resource == "desk.socket":
             return any(f":{7777:X} " in read(first / "net" / kind) for kind in ("tcp", "tcp6"))
         if not resource.endswith(".service"):
             return self.has_address(server, resource)
-        if server.place not in self.slices:
-            self.slices[server.place] = next(it for top in server.groups() for it in top.glob("**/system.slice"))
-        group = self.slices[server.place] / ("system-postgresql.slice" if "@" in resource else "") / resource
+        group = self.system_slice(server) / ("system-postgresql.slice" if "@" in resource else "") / resource
         return bool(read(group / "cgroup.procs"))
+
+    def has_container(self, server: Booted, command: str) -> bool:
+        for pattern in ("docker-*.scope", "box.service/libpod-*"):
+            with contextlib.suppress(OSError):
+                for group in self.system_slice(server).glob(pattern):
+                    for process in read(group / "cgroup.procs").split():
+                        if command in read(pathlib.Path(f"/proc/{process}/cmdline")).replace("\0", " "):
+                            return True
+        return False
+
+    def system_slice(self, server: Booted) -> pathlib.Path:
+        if server.place not in self.slices:
+            found = (it for top in reversed(server.groups()) for it in top.glob("**/system.slice"))
+            self.slices[server.place] = next(found)
+        return self.slices[server.place]
+
+    def await_reset(self, server: Booted) -> None:
+        """Does what the watchdog would, once the file that stands in for it is no longer written."""
+        device = server.folder / "root/var/watchdog"
+        until(lambda: time.time() - device.stat().st_mtime > 2, "starved watchdog", 30, pause=0.05)
+        self.power_off(server)
+        self.power_on(server)
 
     def parts(self, server: Booted, service: str) -> list[str]:
         return [it for it in self.resources(service) if self.is_active(server, it)]

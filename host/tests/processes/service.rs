@@ -71,19 +71,28 @@ impl Pair {
 
     /// Defines `shop`, whose command holds a file lock that shows any overlap, and starts its agent.
     fn start(&self, machine: &str, options: &[&str]) -> Process {
+        let added = self.add(machine, options);
+        assert_eq!(added.code, Some(0), "{added:?}");
+        self.agent(machine, "shop")
+    }
+
+    fn add(&self, machine: &str, options: &[&str]) -> Ended {
         let script = format!(
             "cd {}; exec 9>lock; flock -n 9 || echo twice >>runs; echo $MACHINE >>runs
             until rm crash 2>/dev/null; do sleep 0.05; done; exit 7",
             self.folder.path()
         );
-        self.done(machine, &[&["add", "shop"], options, &["--", "sh", "-c", &script]].concat());
+        self.run(machine, &[&["add", "shop"], options, &["--", "sh", "-c", &script]].concat())
+    }
+
+    fn agent(&self, machine: &str, service: &str) -> Process {
         let config = self.path(&format!("{machine}/coracle.toml"));
         let environment = [
             ("CORACLE_CONFIG", &*config),
             ("CORACLE_SERVERS", &self.servers),
             ("MACHINE", machine),
         ];
-        Process::start_in(&["service", "run", "shop"], &environment)
+        Process::start_in(&["service", "run", service], &environment)
     }
 
     /// Waits until the list shows all these parts.
@@ -149,7 +158,8 @@ fn a_service_moves_by_request_for_maintenance_after_crashes_and_at_shutdown() {
     assert!(a.status().success(), "{}", a.errors());
     pair.expect(&["running on b", "a: offline", "last move: a: shut down"]);
     pair.expect_runs("b\na\nb\nb\na\nb\n");
-    assert!(pair.read("hook.a").ends_with("running\nstopping shut down\noffline\n"));
+    let (why, last) = ("b: the command has ended with status 7", "stopping shut down\noffline\n");
+    assert!(pair.read("hook.a").ends_with(&format!("starting {why}\nrunning {why}\n{last}")));
     assert_eq!(pair.done("a", &["remove", "shop"]), "shop: removed from a\n");
     assert!(!pair.done("b", &["list"]).contains("a: offline"));
 }
@@ -303,6 +313,80 @@ fn a_machine_that_fails_its_ready_check_hands_over_only_to_one_that_passes() {
 }
 
 #[test]
+fn checks_and_hooks_change_while_the_service_runs_and_the_rest_waits_for_its_maintenance() {
+    let trio = Cluster::steady(&[]);
+    let pair = Pair::new("service-live", &trio.servers());
+    let _agent = pair.start("a", &["--ttl", "10s"]);
+    pair.expect(&["running on a"]);
+    let checked = format!("touch {}", pair.path("checked"));
+    let options = ["--check", &checked, "--on-change", "exit 3", "--ready-check", "true"];
+    let changed = pair.add("a", &[&["--ttl", "10s"], &options[..]].concat());
+    assert_eq!(changed.code, Some(0), "{changed:?}");
+    pair.expect(&[
+        "healthy",
+        "warning: a: the command of --on-change has failed when running: status 3",
+    ]);
+    assert!(fs::exists(pair.path("checked")).unwrap());
+
+    pair.done("a", &["maintenance", "on", "--service", "shop"]);
+    let file = pair.read("a/services/shop.toml");
+    let refused = pair.add("a", &["--ttl", "9s"]);
+    assert!(refused.errors.contains("changing --ttl would stop shop"), "{refused:?}");
+    assert_eq!((refused.code, pair.read("a/services/shop.toml")), (Some(1), file));
+    assert_eq!(pair.add("a", &["--ttl", "10s"]).code, Some(0));
+    let is_plain = |list: String| !list.contains("warning") && !list.contains("healthy");
+    assert!(eventually(|| is_plain(pair.done("a", &["list"]))));
+    assert_eq!(pair.read("runs"), "a\n");
+}
+
+#[test]
+fn a_service_that_follows_another_has_a_standby_and_shares_its_watchdog() {
+    let trio = Cluster::steady(&[]);
+    let pair = Pair::new("service-follows", &trio.servers());
+    let check = format!("{} service active shop", env!("CARGO_BIN_EXE_coracle"));
+    let start = |machine: &str| {
+        let device = pair.path(&format!("watchdog.{machine}"));
+        fs::write(&device, "").unwrap();
+        let shop = pair.start(machine, &["--watchdog", &device, "--ttl", "20s"]);
+        let options = ["--watchdog", &device, "--ttl", "20s", "--ready-check", &check];
+        pair.done(machine, &[&["add", "till"], &options[..], &["--", "sleep", "600"]].concat());
+        [shop, pair.agent(machine, "till")]
+    };
+    let a = start("a");
+    pair.expect(&["shop: running on a", "till: running on a"]);
+    let _b = start("b");
+    pair.expect(&["b: standby\n  follows: shop"]);
+    assert!(eventually(|| run_in(&["health", "--servers", &pair.servers], &[]).code == Some(0)));
+    let active = |machine, service| pair.run(machine, &["active", service]).code;
+    assert_eq!(
+        [active("a", "shop"), active("b", "shop"), active("a", "shp")],
+        [0, 1, 255].map(Some)
+    );
+
+    for (mut agent, is_last) in a.into_iter().zip([false, true]) {
+        agent.signal(Signal::TERM);
+        assert!(agent.status().success(), "{}", agent.errors());
+        assert_eq!(pair.read("watchdog.a").ends_with('V'), is_last);
+    }
+    pair.expect(&["shop: running on b", "till: running on b"]);
+}
+
+#[test]
+fn the_list_says_why_a_service_does_not_fail_back() {
+    let trio = Cluster::steady(&[]);
+    let pair = Pair::new("service-failback", &trio.servers());
+    let options = ["--ttl", "10s", "--restarts", "0", "--prefer", "a", "--failback", "1ms"];
+    let _a = pair.start("a", &options);
+    pair.expect_runs("a\n");
+    let _b = pair.start("b", &options);
+    pair.expect(&["b: standby"]);
+    fs::write(pair.path("crash"), "").unwrap();
+    pair.expect(&["running on b", "a: standby: no failback until `coracle service move shop a`"]);
+    assert_eq!(pair.done("b", &["move", "shop", "a"]), "shop: running on a\n");
+    pair.expect_runs("a\nb\na\n");
+}
+
+#[test]
 fn the_default_ttl_follows_the_profile_unless_the_service_exists() {
     let pair = Pair::alone("service-profile");
     let hint = format!("`coracle service run old --config-file {}`", pair.path("a/coracle.toml"));
@@ -319,6 +403,8 @@ fn the_default_ttl_follows_the_profile_unless_the_service_exists() {
 #[test]
 fn add_refuses_what_cannot_work_and_writes_nothing() {
     let pair = Pair::alone("service-refusals");
+    let docker = pair.path("docker");
+    std::os::unix::fs::symlink("/bin/sh", &docker).unwrap();
     for (words, part) in [
         (&["shop"][..], "--unit"),
         (&["../shop", "--", "true"], "1 to 64 letters"),
@@ -332,6 +418,7 @@ fn add_refuses_what_cannot_work_and_writes_nothing() {
         (&["shop", "--check", "localhost:80/up", "--", "true"], "write http://localhost:80/up"),
         (&["shop", "--ready-check", "no-such-tool -q", "--", "true"], "not a command here"),
         (&["shop", "--check", "test 'x", "--", "true"], "syntax error"),
+        (&["shop", "--", &docker, "run", "shop"], "killing the command does not end it"),
         (&["shop", "--", "/no/such/program"], "/no/such/program: No such file"),
     ] {
         pair.refused("a", &[&["add"], words].concat(), part);

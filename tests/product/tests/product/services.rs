@@ -8,7 +8,7 @@ use std::time::Duration;
 use coracle_devices::chance::Chance;
 use coracle_devices::network::Partition;
 use coracle_product::{Sim, Spec, Trace};
-use coracle_service::{Definition, Interval, Resource, Summary, View, changes};
+use coracle_service::{Check, Definition, Interval, Resource, Summary, View, changes};
 use coracle_store::Change;
 
 use server::{SERVICE, Server, World};
@@ -126,6 +126,35 @@ fn the_service_fails_back_after_the_delay_and_avoids_a_machine_in_maintenance() 
 }
 
 #[test]
+fn the_service_does_not_fail_back_to_a_broken_machine_until_it_is_moved_there() {
+    Sim::test(|sim| {
+        let (prefer, failback) = (Some("m1".to_owned()), Some(Interval(Duration::from_secs(5))));
+        let check = Some(Check::new("true".parse().unwrap()));
+        let definition = Definition { prefer, failback, check, ..shop(None, true) };
+        let (world, servers) = start(sim, 0, 2, &definition);
+        let [preferred, other] = [&servers[0], &servers[1]];
+        preferred.fail_checks(true);
+        until_serves(sim, other);
+        let starts = world.starts.get();
+        sim.sleep(Duration::from_secs(100));
+        preferred.power_off();
+        preferred.power_on();
+        sim.sleep(Duration::from_secs(100));
+        assert_eq!((other.serves(), world.starts.get()), (true, starts));
+
+        preferred.fail_checks(false);
+        commit(sim, &changes::order(SERVICE, Some("m1")));
+        until_serves(sim, preferred);
+        commit(sim, &changes::order(SERVICE, None));
+        // A crash of the machine does not count.
+        preferred.power_off();
+        until_serves(sim, other);
+        preferred.power_on();
+        until_serves(sim, preferred);
+    });
+}
+
+#[test]
 fn a_service_keeps_running_when_all_machines_enter_maintenance_in_quick_succession() {
     Sim::test(|sim| {
         let (world, servers) = start(sim, 0, 2, &shop(Some(10_000), true));
@@ -199,7 +228,8 @@ fn storm(seed: u64, is_guarded: bool) -> Result<(), String> {
         let (ttl, has_address) =
             chance.pick(&[(1000, false), (2000, true), (2500, true), (10_000, true)]);
         let prefer = chance.coin().then(|| "m1".to_owned());
-        let definition = Definition { prefer, ..shop(Some(ttl), has_address) };
+        let watchdog = (ttl == 10_000 && chance.permille(700)).then(|| "/dev/watchdog".into());
+        let definition = Definition { prefer, watchdog, ..shop(Some(ttl), has_address) };
         let (world, servers) = start(sim, seed, if chance.coin() { 2 } else { 3 }, &definition);
         world.is_guarded.set(is_guarded);
         world.longest_step.set(Duration::from_millis(chance.pick(&[50, 2 * ttl])));
@@ -208,13 +238,27 @@ fn storm(seed: u64, is_guarded: bool) -> Result<(), String> {
                 (chance.place(servers.len()), servers.iter().position(Server::serves));
             let server = &servers[holder.filter(|_| chance.permille(800)).unwrap_or(any)];
             let span = Duration::from_millis(chance.below(3 * ttl));
-            match chance.below(8) {
+            match chance.below(11) {
                 0 => server.power_off(),
                 1 => server.kill_agent(),
                 2 | 3 => server.suspend_agent(span),
                 4 => (1..=3).filter(|_| chance.permille(700)).for_each(|id| sim.cut(id)),
                 5 => sim.partition(chance.pick(&[Partition::LeaderAlone, Partition::LeaderDeaf])),
                 6 => server.crash_unit(),
+                7 | 8 => {
+                    server.fail_stops(chance.pick(&[1, 2, 3, 10]));
+                    if chance.coin() { server.crash_unit() } else { server.suspend_agent(span) }
+                }
+                9 => {
+                    let changed = Definition {
+                        prefer: Some(servers[any].name()),
+                        failback: chance.coin().then_some(Interval(span)),
+                        restarts: Some(chance.pick(&[0, 3])),
+                        check: chance.coin().then(|| Check::new("true".parse().unwrap())),
+                        ..definition.clone()
+                    };
+                    servers.iter().for_each(|server| server.redefine(changed.clone()));
+                }
                 _ => {
                     let order = changes::order(SERVICE, Some(&servers[any].name()));
                     let _maybe = sim.client(&[1, 2, 3]).change(&order);
@@ -226,6 +270,7 @@ fn storm(seed: u64, is_guarded: bool) -> Result<(), String> {
             sim.sleep(Duration::from_millis(chance.below(2 * ttl)));
         }
         world.longest_step.set(Duration::ZERO);
+        servers.iter().for_each(|server| server.fail_stops(0));
         sim.sleep(Duration::from_millis(2 * ttl));
         settle(sim, &servers);
     };

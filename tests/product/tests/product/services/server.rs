@@ -1,7 +1,8 @@
 //! A machine with an agent, and a model of its systemd, guard and kernel.
 //!
 //! The model takes the worst case: a unit ignores everything but the guard's kill, which takes
-//! 200 ms, and an address that the agent does not remove expires 250 ms late.
+//! 200 ms, and an address that the agent does not remove expires 250 ms late. With a watchdog, the
+//! unit is like a container: only a stop that succeeds ends it, or a reset two timeouts after a feed.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -29,7 +30,7 @@ pub struct World {
     pub starts: Cell<u32>,
     /// Whether units fail right after their start.
     pub is_broken: Cell<bool>,
-    /// Whether the guard kills.
+    /// Whether the guard kills, and the watchdog resets.
     pub is_guarded: Cell<bool>,
     /// The longest time that a unit takes to start or stop.
     pub longest_step: Cell<Duration>,
@@ -54,6 +55,15 @@ struct Machine {
     /// When its guard's timer fires, if it has one.
     guard: Cell<Option<Duration>>,
     suspended_until: Cell<Duration>,
+    /// The checks and policies in its file, and whether its agent has yet to read them.
+    policy: RefCell<(Definition, bool)>,
+    /// When its watchdog fires, if that is armed.
+    reset: Cell<Option<Duration>>,
+    /// Whether systemd calls the unit failed.
+    has_crashed: Cell<bool>,
+    /// How many of the next stops fail.
+    failing_stops: Cell<u32>,
+    fails_checks: Cell<bool>,
 }
 
 /// A place in line, shared with the thread that renews it.
@@ -89,7 +99,7 @@ impl World {
 
 impl Server {
     pub fn new(world: &Rc<World>, id: u32, definition: &Definition) -> Self {
-        Self(Rc::new(Machine {
+        let server = Self(Rc::new(Machine {
             world: Rc::clone(world),
             id,
             host: world.sim.add_client_host(),
@@ -101,7 +111,17 @@ impl Server {
             state: Cell::default(),
             guard: Cell::default(),
             suspended_until: Cell::default(),
-        }))
+            policy: RefCell::new((definition.clone(), false)),
+            reset: Cell::default(),
+            has_crashed: Cell::default(),
+            failing_stops: Cell::default(),
+            fails_checks: Cell::default(),
+        }));
+        if server.has_watchdog() {
+            let server = server.clone();
+            world.sim.spawn(move || server.run_watchdog());
+        }
+        server
     }
 
     pub fn name(&self) -> String {
@@ -154,15 +174,29 @@ impl Server {
     }
 
     pub fn crash_unit(&self) {
-        self.unit().take();
+        self.0.has_crashed.set(true);
+        if !self.has_watchdog() {
+            self.unit().take();
+        }
+    }
+
+    /// Makes this many stops of an active unit fail, unless the machine is reset first.
+    pub fn fail_stops(&self, count: u32) {
+        self.0.failing_stops.set(count);
+    }
+
+    pub fn fail_checks(&self, fails: bool) {
+        self.0.fails_checks.set(fails);
+    }
+
+    /// Changes the checks and policies.
+    pub fn redefine(&self, definition: Definition) {
+        self.0.policy.replace((definition, true));
     }
 
     pub fn power_off(&self) {
-        self.kill_agent();
+        self.lose_state();
         self.sim().crash(self.0.id);
-        self.0.who.take();
-        self.unit().take();
-        self.address().take();
     }
 
     /// Starts the member and the agent, unless they run.
@@ -175,10 +209,45 @@ impl Server {
         }
     }
 
+    fn lose_state(&self) {
+        self.kill_agent();
+        self.0.who.take();
+        self.0.reset.take();
+        self.0.failing_stops.take();
+        self.unit().take();
+        self.address().take();
+    }
+
+    /// A reset spares the member, which the storms crash often enough.
+    fn run_watchdog(self) {
+        loop {
+            if self.0.reset.get().is_some_and(|at| at <= self.sim().now()) {
+                self.sim().say(format_args!("{} is reset", self.name()));
+                self.lose_state();
+                self.start_agent();
+            }
+            self.sim().sleep(TICK);
+        }
+    }
+
+    fn feed(&self, agent: &Agent, now: Duration) {
+        let Some(grant) = agent.feed(now).filter(|_| self.has_watchdog()) else { return };
+        let end = now + Duration::from_secs((2 * grant.seconds).into());
+        let end = self.sim().true_time(self.0.host, end);
+        self.0.reset.set(self.0.world.is_guarded.get().then_some(end));
+        if self.unit().get() > self.sim().now() {
+            self.unit().set(self.0.reset.get().unwrap_or(Duration::MAX));
+        }
+    }
+
+    fn has_watchdog(&self) -> bool {
+        self.0.definition.watchdog.is_some()
+    }
+
     fn run_agent(self) {
         let who = format!("{} {}", self.name(), self.0.world.chance.borrow_mut().number());
         let mut predecessor = self.0.who.replace(Some(who.clone()));
-        let mut agent = Agent::new(&self.name(), self.0.definition.clone());
+        let mut agent = Agent::new(&self.name(), self.0.policy.borrow().0.clone());
         let (mut clock, mut place) = (self.client(), None::<Rc<Place>>);
         // The step in progress, whether it is a start, and when it ends.
         let (mut work, mut has_address) = (None::<(Step, bool, Duration)>, false);
@@ -188,14 +257,14 @@ impl Server {
             events.extend(place.as_ref().map(|place| Event::Lock(place.stand.get())));
             events.extend(self.inspect());
             events.into_iter().for_each(|event| agent.handle(event, now));
+            if std::mem::take(&mut self.0.policy.borrow_mut().1) {
+                agent.redefine(self.0.policy.borrow().0.clone(), now).unwrap();
+            }
             if let Some((step, is_start, _)) = work.take_if(|(_, _, end)| *end <= time) {
                 let resource = self.resource(step);
                 has_address =
                     is_start && (has_address || matches!(resource, Some(Resource::Address(_))));
-                if !is_start {
-                    self.stop(resource);
-                }
-                agent.handle(Event::Done(Ok(())), now);
+                agent.handle(Event::Done(if is_start { Ok(()) } else { self.stop(resource) }), now);
             }
             if let Some(deadlines) = agent.deadlines() {
                 self.move_guard(self.sim().true_time(self.0.host, deadlines.kill));
@@ -205,9 +274,10 @@ impl Server {
                 }
             }
             while let Some(action) = agent.poll(now, self.sim().date()) {
-                if !matches!(action, Action::Publish(_)) {
+                if !matches!(action, Action::Publish(_) | Action::Check) {
                     self.sim().say(format_args!("{}: {action:?}", self.name()));
                 }
+                self.feed(&agent, now);
                 match action {
                     Action::Queue => place = Some(self.queue(who.clone())),
                     Action::Release => self.release(place.take(), predecessor.take()),
@@ -217,9 +287,15 @@ impl Server {
                     }
                     Action::Stop(step) => work = Some((step, false, time + self.duration(step))),
                     Action::Publish(report) => _ = self.0.report.replace(Some(report)),
-                    Action::Abandon | Action::Check | Action::Exit => unreachable!("{action:?}"),
+                    Action::Check => {
+                        let outcome =
+                            if self.0.fails_checks.get() { Err("502".into()) } else { Ok(()) };
+                        agent.handle(Event::Checked(outcome), now);
+                    }
+                    Action::Abandon | Action::Exit => unreachable!("{action:?}"),
                 }
             }
+            self.feed(&agent, now);
             self.0.state.set(agent.report().state);
             self.0.world.judge();
             self.sleep(TICK);
@@ -237,7 +313,8 @@ impl Server {
         if self.0.guard.get().is_none_or(|end| end <= now) {
             return Some(Event::Unguarded);
         }
-        (self.unit().get() <= now).then(|| Event::Inspected(Err("it has failed".to_owned())))
+        (self.0.has_crashed.get() || self.unit().get() <= now)
+            .then(|| Event::Inspected(Err("it has failed".to_owned())))
     }
 
     fn start(&self, step: Step, kill: Duration) {
@@ -245,6 +322,7 @@ impl Server {
             None => self.0.guard.set(Some(self.sim().true_time(self.0.host, kill))),
             Some(Resource::Unit(_)) => {
                 self.0.world.starts.update(|starts| starts + 1);
+                self.0.has_crashed.set(false);
                 // systemd starts no unit whose guard has ended.
                 if let Some(end) = self.0.guard.get().filter(|end| *end > self.sim().now()) {
                     self.unit().set(self.killed_at(end));
@@ -254,12 +332,18 @@ impl Server {
         }
     }
 
-    fn stop(&self, resource: Option<&Resource>) {
+    fn stop(&self, resource: Option<&Resource>) -> Result<(), String> {
+        let failures = &self.0.failing_stops;
         match resource {
             None => self.0.guard.set(None),
             Some(Resource::Address(_)) => self.address().set(Duration::ZERO),
-            Some(_) => self.crash_unit(),
+            Some(_) if failures.get() > 0 && self.unit().get() > self.sim().now() => {
+                failures.update(|count| count - 1);
+                return Err("the stop has failed".to_owned());
+            }
+            Some(_) => self.unit().set(Duration::ZERO),
         }
+        Ok(())
     }
 
     /// Moves the timer of a guard that is still alive.
@@ -274,7 +358,11 @@ impl Server {
     }
 
     fn killed_at(&self, guard_end: Duration) -> Duration {
-        if self.0.world.is_guarded.get() { guard_end + KILL_DELAY } else { Duration::MAX }
+        match self.0.world.is_guarded.get() {
+            true if self.has_watchdog() => self.0.reset.get().expect("it is armed before a start"),
+            true => guard_end + KILL_DELAY,
+            false => Duration::MAX,
+        }
     }
 
     fn queue(&self, who: String) -> Rc<Place> {
