@@ -184,7 +184,7 @@ fn await_flaw(site: &Site, definition: &Definition) -> io::Result<Option<String>
         if sighting.flaw.is_some() {
             return Ok(sighting.flaw);
         }
-        window = if sighting.is_pending { CONTAINER_WINDOW } else { ESCAPE_WINDOW };
+        window = if sighting.is_pending { CONTAINER_WINDOW } else { window };
         thread::sleep(POLL);
     }
     Ok(None)
@@ -208,7 +208,7 @@ fn note_unguarded(site: &Site, definition: &Definition, summary: &Summary) {
 
 const NO_RESOURCE: &str = "a service needs --unit UNIT, --address ADDRESS/PREFIX or -- COMMAND";
 const PATIENCE: Duration = Duration::from_secs(10);
-const ESCAPE_WINDOW: Duration = Duration::from_secs(1);
+const ESCAPE_WINDOW: Duration = Duration::from_secs(2);
 /// For a client of a container engine.
 const CONTAINER_WINDOW: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(100);
