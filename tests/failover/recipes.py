@@ -23,8 +23,10 @@ def recipes(it: Office) -> None:
 def unsafe_containers(it: Office) -> None:
     first = it.servers[0]
     first.write("/opt/start", f"#!/bin/sh\nexec {RUN.replace('run', 'run --init')}\n")
+    first.write("/opt/detach", f"{RUN.replace('run', 'run --detach')}\nexec sleep infinity\n")
     for unit, command in {
         "script": "sh /opt/start",
+        "detached": "sh /opt/detach\nExecStopPost=docker rm --force stray",
         "client": RUN,
         "scoped": "podman run --rm --network none localhost/box /bin/busybox sleep 7003",
     }.items():
@@ -35,6 +37,7 @@ def unsafe_containers(it: Office) -> None:
         ("--unit client --watchdog /var/watchdog", "Give it an ExecStop="),
         ("--unit docker.socket --unit docker", "leaves its containers running"),
         ("--unit script", "docker.service runs a container for it"),
+        ("--unit detached", "docker.service runs a container for it"),
         ("-- sh /opt/start", "docker.service runs a container for it"),
         ("--unit scoped", "--cgroups=split"),
     ):

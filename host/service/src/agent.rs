@@ -29,7 +29,7 @@ pub struct Agent {
     phase: Phase,
     /// The checks of an idle machine, if the service has only addresses.
     standby: Option<Monitor>,
-    /// Whether the service has failed in this machine's latest turn.
+    /// Whether the service has failed here, and has not run well since.
     has_failed: bool,
     actions: VecDeque<Action>,
     is_queued: bool,
@@ -300,7 +300,7 @@ impl Agent {
             let earlier = mem::replace(&mut self.report.token, token);
             (self.report.since, self.report.left, self.report.problem) =
                 (date.as_secs(), None, None);
-            (self.restarts, self.second_chance, self.has_failed) = (0, None, false);
+            (self.restarts, self.second_chance) = (0, None);
             self.placement.begin_turn(earlier);
         }
         self.start(Step::Guard);
@@ -345,6 +345,7 @@ impl Agent {
 
     fn monitor(&mut self, now: Duration) {
         let Phase::Running(monitor) = &mut self.phase else { return };
+        self.has_failed &= !matches!(monitor.health(), Health::Healthy | Health::Unchecked);
         if monitor.is_stable(now) {
             (self.restarts, self.failed_turns, self.report.problem) = (0, 0, None);
         }
@@ -369,10 +370,10 @@ impl Agent {
         } else {
             let backoff = FIRST_BACKOFF.saturating_mul(1 << self.failed_turns.min(16));
             self.failed_turns = self.failed_turns.saturating_add(1);
-            (self.retry_at, self.has_failed) = (now + backoff.min(LONGEST_BACKOFF), true);
+            self.retry_at = now + backoff.min(LONGEST_BACKOFF);
             self.leave(&why);
         }
-        self.report.problem = Some(why);
+        (self.report.problem, self.has_failed) = (Some(why), true);
     }
 
     fn leave(&mut self, why: &str) {
@@ -456,10 +457,9 @@ impl Agent {
     fn publish(&mut self, now: Duration) {
         self.report.state = self.state(now);
         self.report.paused = self.placement.is_paused();
-        let has_failed = self.has_failed && !self.report.state.is_active();
-        self.report.health = if has_failed { Health::Failing } else { Health::Unchecked };
+        self.report.health = if self.has_failed { Health::Failing } else { Health::Unchecked };
         if self.report.state == State::Standby {
-            self.report.problem = self.standby.as_ref().and_then(Monitor::problem).map(shorten);
+            self.report.problem = self.standby.as_ref().and_then(Monitor::doubt).map(shorten);
         }
         if let Phase::Running(monitor) = &self.phase {
             self.report.health = monitor.health();

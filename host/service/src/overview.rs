@@ -211,7 +211,14 @@ mod tests {
     #[test]
     fn a_service_that_fails_on_every_machine_is_critical() {
         let judge = |holder_fails: bool, standby: Report| {
-            judged(|view, _| {
+            judged(|view, details| {
+                let cause = Some("b: the check has failed".to_owned());
+                details.note(&Report {
+                    token: 7,
+                    since: DATE.as_secs(),
+                    cause,
+                    ..Report::default()
+                });
                 let holder = view.reports.get_mut("a").unwrap();
                 if holder_fails {
                     (holder.health, holder.problem) = (Health::Pending, Some("502".into()));

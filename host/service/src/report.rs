@@ -12,8 +12,8 @@ pub struct Report {
     pub digest: String,
     /// What the service is doing there.
     pub state: State,
-    /// The result of its checks. While the service is not active there, `Failing` means that it
-    /// has failed in the latest turn.
+    /// The result of its checks. While the service is not running there, `Failing` means that its
+    /// last start or check has failed.
     pub health: Health,
     /// What is wrong there, if anything. On a standby, why its check fails.
     pub problem: Option<String>,
@@ -85,7 +85,7 @@ pub(crate) enum Fitness {
 
 impl Report {
     pub(crate) fn has_failed(&self) -> bool {
-        !self.state.is_active() && self.health == Health::Failing
+        self.state != State::Running && self.health == Health::Failing
     }
 
     pub(crate) fn fitness(&self) -> Fitness {

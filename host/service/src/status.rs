@@ -26,7 +26,7 @@ pub struct ServiceStatus {
     pub warnings: Vec<String>,
     /// Its units and addresses on any machine. Agents of version 0.1.0 do not report them.
     pub resources: BTreeSet<String>,
-    /// The machines on which it fails its check, or has failed in the latest turn.
+    /// The machines on which it fails its check, or has failed recently.
     #[serde(skip)]
     failing: BTreeSet<String>,
     /// The machines whose ready check waits for another service, and that service.
@@ -73,15 +73,19 @@ impl ServiceStatus {
         for standby in summary.machines.iter_mut().filter(|it| it.state == State::Standby) {
             let name = &standby.name;
             let is_preferred = details.values().any(|it| it.fails_back_to.as_ref() == Some(name));
-            let failed = view.reports.get(name).filter(|it| it.fitness() == Fitness::HasFailed);
-            if let Some(report) = failed.filter(|_| is_preferred) {
-                let why = report.left.as_deref().unwrap_or_default();
+            if is_preferred && view.fitness(name) == Fitness::HasFailed {
                 standby.problem = Some(format!(
-                    "no failback until `coracle service move {service} {name}`, because {why}"
+                    "no failback until `coracle service move {service} {name}`, because the service \
+                     has failed there"
                 ));
             }
         }
-        let failing = view.reports.keys().filter(|it| view.fitness(it) != Fitness::Fit);
+        let recent_failovers = details.values().map(|it| it.recent_failovers(date)).sum();
+        let failing = view.reports.keys().filter(|it| match view.fitness(it) {
+            Fitness::FailsCheck => true,
+            Fitness::HasFailed => recent_failovers > 0,
+            Fitness::Fit => false,
+        });
         let followers = details.iter().filter_map(|(machine, details)| {
             let problem = view.reports.get(machine)?.problem.as_ref()?;
             let followed = details.follows.clone().filter(|_| problem.starts_with(READY_CHECK))?;
@@ -99,7 +103,7 @@ impl ServiceStatus {
         }
         Self {
             summary,
-            recent_failovers: details.values().map(|it| it.recent_failovers(date)).sum(),
+            recent_failovers,
             warnings,
             resources: details.values().flat_map(|it| it.resources.iter().cloned()).collect(),
             failing: failing.cloned().collect(),

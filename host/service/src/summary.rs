@@ -66,11 +66,12 @@ impl Summary {
         });
         let machines: Vec<_> = machines.collect();
         let active = machines.iter().find(|it| Some(&*it.name) == holder && it.state.is_active());
+        let running = current.filter(|report| report.state == State::Running);
         Self {
             service: service.to_owned(),
             machine: active.map(|it| it.name.clone()),
             state: active.map_or_else(|| "stopped".to_owned(), |it| it.state.to_string()),
-            health: active.and(current).map(|report| report.health).unwrap_or_default(),
+            health: running.map(|report| report.health).unwrap_or_default(),
             since: current.map(|report| report.since),
             token: active.and(view.token),
             last_move,

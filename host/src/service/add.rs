@@ -47,8 +47,9 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
         _ if given.definition.resources.is_empty() => refuse("service", NO_RESOURCE.to_owned()),
         _ => with_default_ttl(&site, given, old.as_ref())?,
     };
-    let known = suitable::check(&site, &spec, old.as_ref().map(|old| &old.definition))
-        .map_err(|why| Error::other(format!("{why}; nothing happened")))?;
+    let known =
+        suitable::check(&site, &spec, old.as_ref().map(|old| &old.definition), !arguments.existing)
+            .map_err(|why| Error::other(format!("{why}; nothing happened")))?;
     if let Some(flaw) = flaws::of_ttl(&site, &spec.definition)? {
         complain(format_args!("warning: {flaw}"));
     }
@@ -63,6 +64,9 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
         )));
     }
     let systemd = Systemd::find(&site.config.path);
+    if let (Change::Restart(part), Some(_)) = (change, &systemd) {
+        complain(format_args!("note: {} gives {name} up to change {part}", site.machine));
+    }
     define(systemd.as_ref(), &site, &spec, change)?;
     if systemd.is_none() && change != Change::Live {
         let path = site.path();
@@ -70,8 +74,17 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
             format!("start its agent with `coracle service run {name}{}`", site.config.flag());
         return Ok(give_done(&format_args!("{name}: defined in {}; {hint}", path.display())));
     }
+    let examiner = Examiner::new(&site, &spec.definition)?;
+    // A client that starts a container may exit before the service has passed its check.
+    let look = || {
+        if !known.is_established
+            && let Err(why) = examiner.look(true)
+        {
+            log::info!("{name}: its processes cannot be examined yet: {why}");
+        }
+    };
     let settled = connect(&ServersArguments::default())
-        .and_then(|mut client| Ok((settle(&mut client, &site, &spec.definition)?, client)));
+        .and_then(|mut client| Ok((settle(&mut client, &site, &spec.definition, look)?, client)));
     let (summary, mut client) = match settled {
         Ok(settled) => settled,
         Err(why) => {
@@ -83,7 +96,7 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
     let runs_here = summary.machine.as_ref() == Some(&site.machine);
     if !known.is_established
         && runs_here
-        && let Some(why) = await_flaw(&site, &spec.definition)?
+        && let Some(why) = await_flaw(&examiner, &spec.definition)?
     {
         if spec.definition.watchdog.is_none() {
             return Err(undo(systemd.as_ref(), &site, old.as_ref(), &why)?);
@@ -155,10 +168,16 @@ fn undo(
     )))
 }
 
-/// Waits a moment for the new agent.
-fn settle(client: &mut Client, site: &Site, definition: &Definition) -> io::Result<Summary> {
+/// Waits a moment for the new agent, and calls `look` meanwhile.
+fn settle(
+    client: &mut Client,
+    site: &Site,
+    definition: &Definition,
+    look: impl Fn(),
+) -> io::Result<Summary> {
     let (name, begun) = (&site.service, Instant::now());
     loop {
+        look();
         let summary = Summary::new(name, &View::read(client, name).map_err(Error::other)?);
         let own = summary.machines.iter().find(|it| it.name == site.machine);
         let is_settled = own.is_some_and(|own| {
@@ -175,12 +194,12 @@ fn settle(client: &mut Client, site: &Site, definition: &Definition) -> io::Resu
 
 /// Watches a service that has just started. systemd calls some units started before they have done
 /// anything.
-fn await_flaw(site: &Site, definition: &Definition) -> io::Result<Option<String>> {
-    let (examiner, begun) = (Examiner::new(site, definition)?, Instant::now());
+fn await_flaw(examiner: &Examiner, definition: &Definition) -> io::Result<Option<String>> {
+    let begun = Instant::now();
     let has_processes = definition.addresses().count() < definition.resources.len();
     let mut window = if has_processes { ESCAPE_WINDOW } else { Duration::ZERO };
     while begun.elapsed() < window {
-        let sighting = examiner.look()?;
+        let sighting = examiner.look(true)?;
         if sighting.flaw.is_some() {
             return Ok(sighting.flaw);
         }

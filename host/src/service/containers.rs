@@ -2,13 +2,15 @@
 //!
 //! They inherit nothing from the service, so two facts must come together. One of its processes is a
 //! client of an *engine*: a unit that manages control groups of its own, as Docker's does. And a new
-//! control group has begun soon after that client.
+//! control group has begun at about the same time as that client. It may still be somebody else's.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use super::netlink;
 use super::unit_files::agent_unit;
@@ -22,6 +24,16 @@ pub struct Containers {
     service: String,
     /// The engine that serves each socket address, if any.
     engines: Mutex<BTreeMap<Vec<u8>, Option<String>>>,
+    /// The first client of each part, which may have exited and left its container.
+    clients: Mutex<BTreeMap<String, Client>>,
+}
+
+#[derive(Clone)]
+struct Client {
+    engine: String,
+    is_tool: bool,
+    /// The start times of containers that count as its own.
+    window: RangeInclusive<u64>,
 }
 
 /// A part of a service that has processes.
@@ -35,6 +47,8 @@ pub enum Part<'a> {
 pub struct Delegation {
     /// The engine's unit.
     pub engine: String,
+    /// Whether the client is the engine's command-line tool. Others, such as proxies, often only watch.
+    pub is_tool: bool,
     /// The control groups of the containers. They may not have started yet.
     pub groups: BTreeSet<String>,
 }
@@ -42,6 +56,7 @@ pub struct Delegation {
 struct Process {
     id: u32,
     parent: u32,
+    name: String,
     group: String,
     /// In clock ticks since the boot.
     started: u64,
@@ -49,30 +64,62 @@ struct Process {
 
 impl Containers {
     pub fn new(systemd: Systemd, service: &str) -> Self {
-        Self { systemd, service: service.to_owned(), engines: Mutex::default() }
+        Self {
+            systemd,
+            service: service.to_owned(),
+            engines: Mutex::default(),
+            clients: Mutex::default(),
+        }
     }
 
-    /// What the part has delegated, if it is a client of an engine now.
+    /// Calls `look` for as long as new containers count as those of a part that starts now.
+    pub fn observe(&self, part: Part<'_>, look: impl Fn()) {
+        self.clients.lock().unwrap_or_else(PoisonError::into_inner).remove(part.name());
+        let begun = Instant::now();
+        while begun.elapsed() < WINDOW {
+            thread::sleep((begun.elapsed() / 20).max(FIRST_LOOK));
+            look();
+        }
+    }
+
+    /// What the part has delegated, if it was seen to be a client of an engine.
     pub fn find(&self, part: Part<'_>) -> io::Result<Option<Delegation>> {
         let (own, others): (Vec<_>, Vec<_>) =
             processes()?.into_iter().partition(|process| self.belongs(process, part));
+        if own.is_empty() {
+            return Ok(None);
+        }
+        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        if !clients.contains_key(part.name()) {
+            clients.extend(self.client(&own, &others)?.map(|it| (part.name().to_owned(), it)));
+        }
+        Ok(clients.get(part.name()).cloned().map(|Client { engine, is_tool, window }| {
+            let starts = container_starts(&others).into_iter();
+            let groups = starts.filter(|(_, at)| window.contains(at)).map(|it| it.0.to_owned());
+            Delegation { engine, is_tool, groups: groups.collect() }
+        }))
+    }
+
+    fn client(&self, own: &[Process], others: &[Process]) -> io::Result<Option<Client>> {
         let sockets: BTreeMap<_, _> = own
             .iter()
             .flat_map(|process| sockets(process, CLIENT_DESCRIPTORS).map(move |it| (it, process)))
             .collect();
-        if sockets.is_empty() {
-            return Ok(None);
-        }
-        let mut clients = BTreeMap::new();
+        let oldest = own.iter().map(|process| process.started).min().unwrap_or_default();
         for server in netlink::accepted_sockets()? {
-            let Some(client) = sockets.get(&server.peer) else { continue };
-            clients.extend(self.engine(&server, &others)?.map(|engine| (client.started, engine)));
+            let Some(Process { name, started, .. }) = sockets.get(&server.peer) else { continue };
+            if let Some(engine) = self.engine(&server, others)? {
+                // An earlier client of the same script may have started the container.
+                let window =
+                    started.saturating_sub(WINDOW_TICKS).max(oldest)..=started + WINDOW_TICKS;
+                return Ok(Some(Client {
+                    engine,
+                    is_tool: TOOLS.contains(&name.as_str()),
+                    window,
+                }));
+            }
         }
-        let groups = container_starts(&others).into_iter().filter(|(_, started)| {
-            clients.range(started.saturating_sub(WINDOW_TICKS)..=*started).next().is_some()
-        });
-        let groups = groups.map(|(group, _)| group.to_owned()).collect();
-        Ok(clients.into_values().next().map(|engine| Delegation { engine, groups }))
+        Ok(None)
     }
 
     fn belongs(&self, process: &Process, part: Part<'_>) -> bool {
@@ -113,9 +160,20 @@ impl Containers {
     }
 }
 
-/// Whether any of these control groups has a process.
-pub fn are_running(groups: &[&str]) -> io::Result<bool> {
-    Ok(!groups.is_empty() && processes()?.iter().any(|it| groups.contains(&it.group.as_str())))
+impl<'a> Part<'a> {
+    /// A name that no other part of the service has.
+    pub const fn name(self) -> &'a str {
+        match self {
+            Self::Unit(unit) => unit,
+            Self::Command => "command",
+        }
+    }
+}
+
+/// How many of these control groups have a process.
+pub fn count_running(groups: &[&str]) -> io::Result<usize> {
+    let all = if groups.is_empty() { Vec::new() } else { processes()? };
+    Ok(groups.iter().filter(|group| all.iter().any(|it| it.group == **group)).count())
 }
 
 /// When each control group has begun that is neither systemd's own, nor a service or a login.
@@ -146,10 +204,12 @@ fn processes() -> io::Result<Vec<Process>> {
         };
         let parse = || {
             let (id, stat) = (entry.file_name().to_str()?.parse().ok()?, read("stat")?);
-            let fields: Vec<_> = stat.rsplit(") ").next()?.split(' ').collect();
+            let (head, rest) = stat.rsplit_once(") ")?;
+            let (name, fields) =
+                (head.split_once('(')?.1.to_owned(), Vec::from_iter(rest.split(' ')));
             let (parent, started) = (fields.get(1)?.parse().ok()?, fields.get(19)?.parse().ok()?);
             let group = control_group(&read("cgroup")?)?.to_owned();
-            (fields[0] != "Z").then_some(Process { id, parent, group, started })
+            (fields[0] != "Z").then_some(Process { id, parent, name, group, started })
         };
         all.extend(parse());
     }
@@ -165,8 +225,22 @@ fn sockets(process: &Process, most: usize) -> impl Iterator<Item = u32> + use<> 
     })
 }
 
-/// A container counts as a client's if it starts at most this long after it.
-pub const WINDOW: Duration = Duration::from_secs(30);
+/// Programs whose work is always done by a daemon or the kernel.
+pub const TOOLS: [&str; 10] = [
+    "ctr",
+    "docker",
+    "docker-compose",
+    "incus",
+    "lxc",
+    "machinectl",
+    "mount",
+    "nerdctl",
+    "systemd-run",
+    "virsh",
+];
+const FIRST_LOOK: Duration = Duration::from_millis(100);
+/// A container counts as a client's if their starts are at most this far apart.
+const WINDOW: Duration = Duration::from_secs(30);
 /// `/proc` counts 100 ticks per second on all supported architectures.
 const WINDOW_TICKS: u64 = WINDOW.as_secs() * 100;
 /// A busy server has many more, and an engine's client very few.
@@ -191,6 +265,7 @@ mod tests {
         let processes = processes.map(|(group, started)| Process {
             id: 2,
             parent: 1,
+            name: String::new(),
             group: group.into(),
             started,
         });

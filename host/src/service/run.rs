@@ -23,6 +23,7 @@ use super::control::{self, Answer, Request};
 use super::install;
 use super::site::{self, Site, Spec};
 use super::units::Units;
+use super::unkillable::Examiner;
 use super::watchdog::Watchdog;
 use crate::hold;
 use crate::os::thread::JoinHandle;
@@ -52,6 +53,7 @@ pub fn run(name: &str, servers: &ServersArguments) -> io::Result<ExitCode> {
     }
     let cluster = Cluster::new(&site, servers.look_up()?);
     let units = Units::of(&site, &definition)?.map(Arc::new);
+    let examiner = Examiner::new(&site, &definition)?;
     let (sender, inputs) = channel();
     let inbox = Inbox(sender);
     heed_signals(systemd, inbox.clone())?;
@@ -68,12 +70,18 @@ pub fn run(name: &str, servers: &ServersArguments) -> io::Result<ExitCode> {
         details: Details::new(&definition),
         publisher: cluster.publisher()?,
         queue: Queue::new(cluster.clone(), &definition, record, inbox.clone())?,
-        resources: Resources::new(site.clone(), definition.clone(), units.clone(), inbox.clone())?,
+        resources: Resources::new(
+            site.clone(),
+            definition.clone(),
+            units.clone(),
+            examiner.containers(),
+            inbox.clone(),
+        )?,
         watchdog: definition.watchdog.as_deref().map(watchdog).transpose()?,
         agent: Agent::new(&site.machine, definition.clone()),
         inputs,
     };
-    readiness::watch_flaws(site.clone(), spec, units, &inbox)?;
+    readiness::watch_flaws(site.clone(), spec, units, examiner, &inbox)?;
     cluster.watch(definition.ttl(), inbox)?;
     while runner.turn()? {}
     runner.finish().and_then(|()| site::delete(&site.socket())).map(|()| ExitCode::SUCCESS)

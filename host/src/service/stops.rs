@@ -1,19 +1,18 @@
 //! Confirms the end of what a kill does not end. Only services with a watchdog need that.
 //!
 //! Each unit has a *record* in the runtime directory, from its start until its stop is confirmed.
-//! Its drop-in appends a line when all its `ExecStop=` commands have succeeded, and another after
+//! Its drop-in appends a line at each start, one when all its `ExecStop=` commands have succeeded, and another after
 //! its `ExecStopPost=` commands. The agent appends what it has seen of its processes.
 
 use std::fs::{self, File};
 use std::io::{self, Error, ErrorKind, Write};
 use std::path::{Path, PathBuf};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
 
 use super::containers::{self, Containers, Part};
 use super::properties::Properties;
 use super::site::{self, Site, about};
-use super::unit_files::{self, CLEANED, STOPPED};
+use super::unit_files::{self, CLEANED, STARTED, STOPPED};
 use super::units::Units;
 use super::unkillable::{PROPERTIES, why_lasting};
 use crate::system::systemd::Systemd;
@@ -22,15 +21,14 @@ use crate::system::systemd::Systemd;
 pub struct Stops {
     site: Site,
     systemd: Systemd,
-    containers: Containers,
+    containers: Arc<Containers>,
 }
 
 /// The lines of a record.
 struct Record(String);
 
 impl Stops {
-    pub fn new(site: &Site, systemd: Systemd) -> Self {
-        let containers = Containers::new(systemd.clone(), &site.service);
+    pub fn new(site: &Site, systemd: Systemd, containers: Arc<Containers>) -> Self {
         Self { site: site.clone(), systemd, containers }
     }
 
@@ -39,15 +37,6 @@ impl Stops {
         let path = self.path(part);
         let file = File::options().append(true).create(true).open(&path);
         file.map(drop).map_err(|error| about(&path, &error))
-    }
-
-    /// Notes the containers of a part that has just started, for as long as new ones count as its own.
-    pub fn observe(&self, part: Part<'_>) {
-        let begun = Instant::now();
-        while begun.elapsed() < containers::WINDOW {
-            thread::sleep((begun.elapsed() / 5).max(FIRST_LOOK));
-            self.note_containers(part);
-        }
     }
 
     /// Starts a unit.
@@ -74,13 +63,15 @@ impl Stops {
             record = self.read(part)?.unwrap_or(record);
         }
         let groups = record.values(CONTAINER);
+        let running = containers::count_running(&groups)?;
         let is_confirmed = match record.has_stopped() {
-            true if properties.has_decisive_stop() => true,
+            // The others may belong to somebody else.
+            true if properties.has_decisive_stop() => groups.is_empty() || running < groups.len(),
             // `docker stop` fails for a container that has ended by itself.
             false if needs_stop && (groups.is_empty() || properties.get("Type") == "oneshot") => {
                 false
             }
-            _ => !containers::are_running(&groups)?,
+            _ => running == 0,
         };
         if !is_confirmed {
             return Err(Error::other(format!(
@@ -97,7 +88,7 @@ impl Stops {
     /// Confirms that the command has left no container.
     pub fn confirm_command(&self) -> io::Result<()> {
         let Some(record) = self.read(Part::Command)? else { return Ok(()) };
-        if containers::are_running(&record.values(CONTAINER))? {
+        if containers::count_running(&record.values(CONTAINER))? > 0 {
             return Err(Error::other("a container of the command is still running"));
         }
         site::delete(&self.path(Part::Command))
@@ -134,11 +125,16 @@ impl Stops {
         Ok(())
     }
 
-    fn note_containers(&self, part: Part<'_>) {
+    /// Records what the part has delegated.
+    pub fn note_containers(&self, part: Part<'_>) {
         let note = || {
             let Some(record) = self.read(part)? else { return Ok(()) };
             let Some(found) = self.containers.find(part)? else { return Ok(()) };
-            let groups = found.groups.iter().map(|group| format!("{CONTAINER}{group}"));
+            let groups = found
+                .groups
+                .iter()
+                .filter(|_| found.is_tool)
+                .map(|group| format!("{CONTAINER}{group}"));
             let mut lines = groups.chain([CLIENT.to_owned()]).filter(|line| !record.has(line));
             lines.try_for_each(|line| self.note(part, &line))
         };
@@ -166,10 +162,7 @@ impl Stops {
     }
 
     fn path(&self, part: Part<'_>) -> PathBuf {
-        self.site.record(match part {
-            Part::Unit(unit) => unit,
-            Part::Command => "command",
-        })
+        self.site.record(part.name())
     }
 
     /// A drop-in in this directory hides the one of the same name in `/etc`.
@@ -186,9 +179,10 @@ impl Record {
         may_be_empty || self.has(CLIENT) || why_lasting(unit).is_some()
     }
 
-    /// Whether all stop commands have succeeded.
+    /// Whether all stop commands have succeeded since the last start.
     fn has_stopped(&self) -> bool {
-        self.0.lines().skip_while(|line| *line != STOPPED).any(|line| line == CLEANED)
+        let latest = self.0.rsplit(STARTED).next().unwrap_or_default();
+        latest.lines().skip_while(|line| *line != STOPPED).any(|line| line == CLEANED)
     }
 
     fn has(&self, wanted: &str) -> bool {
@@ -207,4 +201,3 @@ const CLIENT: &str = "client";
 const CONTAINER: &str = "container ";
 /// Its drop-in may have been replaced.
 const REPLACED: &str = "replaced";
-const FIRST_LOOK: Duration = Duration::from_millis(50);

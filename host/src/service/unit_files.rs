@@ -55,7 +55,7 @@ pub fn all(site: &Site, definition: &Definition) -> io::Result<Vec<(String, Stri
         if definition.watchdog.is_some() && unit.ends_with(".service") {
             let record = site.record(unit);
             text += "# coracle confirms each stop.\n";
-            text += &recorder("ExecCondition", ": >", &record)?;
+            text += &recorder("ExecCondition", &format!("echo {STARTED} >>"), &record)?;
             text += &stop_recorders(&record)?;
         }
         files.push((path, text));
@@ -204,6 +204,7 @@ fn quoted(word: &str) -> String {
 const HEAD: &str = "# Written by `coracle service add`, and deleted by `coracle service remove`.";
 /// The name under which the drop-in's own commands run.
 pub const RECORDER: &str = "coracle-record";
-/// The lines that they write after `ExecStop=` and after `ExecStopPost=`.
+/// The lines that they write before a start, after `ExecStop=` and after `ExecStopPost=`.
+pub const STARTED: &str = "started";
 pub const STOPPED: &str = "stopped";
 pub const CLEANED: &str = "cleaned";

@@ -2,10 +2,11 @@
 //! those safe.
 
 use std::io;
+use std::sync::Arc;
 
 use coracle_service::Definition;
 
-use super::containers::{Containers, Delegation, Part};
+use super::containers::{Containers, Delegation, Part, TOOLS};
 use super::properties::Properties;
 use super::site::Site;
 use super::units::Units;
@@ -15,7 +16,7 @@ use crate::system::systemd::Systemd;
 /// Examines the units and the command of a service.
 pub struct Examiner {
     units: Option<Units>,
-    containers: Option<Containers>,
+    containers: Option<Arc<Containers>>,
     definition: Definition,
 }
 
@@ -29,9 +30,14 @@ pub struct Sighting {
 
 impl Examiner {
     pub fn new(site: &Site, definition: &Definition) -> io::Result<Self> {
-        let containers =
-            Systemd::find(&site.config.path).map(|systemd| Containers::new(systemd, &site.service));
+        let containers = Systemd::find(&site.config.path)
+            .map(|systemd| Arc::new(Containers::new(systemd, &site.service)));
         Ok(Self { units: Units::of(site, definition)?, containers, definition: definition.clone() })
+    }
+
+    /// What it knows about the service's containers. There is none without systemd.
+    pub fn containers(&self) -> Option<Arc<Containers>> {
+        self.containers.clone()
     }
 
     /// The flaw that shows before anything runs, if any.
@@ -46,8 +52,9 @@ impl Examiner {
             .next())
     }
 
-    /// Looks where the processes are.
-    pub fn look(&self) -> io::Result<Sighting> {
+    /// Looks where the processes are. Unless the service `is_alone` in starting now, a new container
+    /// says nothing about a client that may only watch.
+    pub fn look(&self, is_alone: bool) -> io::Result<Sighting> {
         let (mut sighting, has_watchdog) =
             (Sighting::default(), self.definition.watchdog.is_some());
         let names: Vec<_> = self.definition.units().map(str::to_owned).collect();
@@ -63,7 +70,7 @@ impl Examiner {
             let part = unit.map_or(Part::Command, |(unit, _)| Part::Unit(unit));
             let found = self.containers.as_ref().map(|it| it.find(part)).transpose()?.flatten();
             let is_empty = |it: &Properties| it.get("SubState") == "exited" && !it.has_processes();
-            let why = match found {
+            let why = match found.filter(|it| it.is_tool || is_alone) {
                 Some(Delegation { groups, .. }) if groups.is_empty() => {
                     sighting.is_pending = true;
                     continue;
@@ -115,23 +122,10 @@ pub fn why_lasting(unit: &Properties) -> Option<String> {
 
 /// On a standby there is no process to look at, and a mount or a virtual machine never shows in one.
 fn why_delegating(path: &str) -> Option<String> {
-    let program = path.rsplit('/').next().filter(|program| DELEGATORS.contains(program))?;
+    let program = path.rsplit('/').next().filter(|program| TOOLS.contains(program))?;
     Some(format!("it runs {program}, whose work continues elsewhere"))
 }
 
 /// What the functions here read.
 pub const PROPERTIES: &str = "Type,RemainAfterExit,Delegate,KillMode,SubState,ControlGroup,\
     ExecStartPre,ExecStart,ExecStop,ExecStopPost";
-/// Programs whose work is always done by a daemon or the kernel.
-const DELEGATORS: [&str; 10] = [
-    "ctr",
-    "docker",
-    "docker-compose",
-    "incus",
-    "lxc",
-    "machinectl",
-    "mount",
-    "nerdctl",
-    "systemd-run",
-    "virsh",
-];

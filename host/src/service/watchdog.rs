@@ -31,8 +31,9 @@ pub struct Watchdog {
     folder: PathBuf,
     /// The file of this service's grant.
     file: PathBuf,
-    /// What this agent has last written there.
-    written: Option<Permit>,
+    /// This agent's latest grant, and whether the file has it.
+    own: Option<Permit>,
+    is_written: bool,
     owner: Option<Owner>,
 }
 
@@ -71,7 +72,7 @@ impl Watchdog {
         let folder = runtime.join(format!(".watchdog.{checksum:08x}"));
         hold::prepare(&folder).map_err(|error| about(&folder, &error))?;
         let file = folder.join(format!("{name}.{GRANT}"));
-        Ok(Self { path: path.to_owned(), folder, file, written: None, owner: None })
+        Ok(Self { path: path.to_owned(), folder, file, own: None, is_written: true, owner: None })
     }
 
     /// Passes the agent's grant on, and feeds the device if that is this agent's job. Before the
@@ -80,18 +81,19 @@ impl Watchdog {
     /// # Errors
     /// If the device should be fed, and is not.
     pub fn feed(&mut self, grant: Option<Grant>) -> io::Result<()> {
-        let revoked = self.written.map(|permit| Permit { before: Duration::ZERO, ..permit });
+        let revoked = self.own.map(|permit| Permit { before: Duration::ZERO, ..permit });
         let permit = grant.map(|Grant { seconds, before }| Permit { seconds, before }).or(revoked);
-        if permit != self.written {
-            write(&self.file, &permit)?;
-            self.written = permit;
-        }
+        self.is_written &= std::mem::replace(&mut self.own, permit) == permit;
+        // A full file system must not reset a machine whose services can stop.
+        let written = self.write_permit();
         let fed = self.feed_if_owner()?;
+        written?;
         let is_fed = fed.is_some_and(|it| now() < it.at + Duration::from_secs(it.seconds.into()));
         if is_fed || grant.is_none() {
             return Ok(());
         }
-        Err(self.error("it is not fed, because another service on this machine does not allow it"))
+        Err(self
+            .error("it is not fed: another service on this machine is stuck, or its agent hangs"))
     }
 
     /// Waits until the device obeys this grant, as it must before anything starts.
@@ -99,7 +101,7 @@ impl Watchdog {
         let end = now() + ARM_LIMIT;
         loop {
             self.feed(Some(grant))?;
-            let obeys = |fed: &Feed| self.written.is_some_and(|own| fed.permits.contains(&own));
+            let obeys = |fed: &Feed| self.own.is_some_and(|own| fed.permits.contains(&own));
             match read::<Feed>(&self.folder.join(FED))?.filter(obeys) {
                 Some(Feed { seconds, .. }) if seconds > grant.seconds => {
                     return Err(
@@ -126,6 +128,18 @@ impl Watchdog {
         let Some(fed) = armed.filter(|_| are_stopped) else { return Ok(()) };
         write(&self.folder.join(FED), &Feed { permits: Vec::new(), ..fed })?;
         owner.device.disarm().map_err(|error| about(&self.path, &error))
+    }
+
+    fn write_permit(&mut self) -> io::Result<()> {
+        if self.is_written {
+            return Ok(());
+        }
+        let written = write(&self.file, &self.own);
+        self.is_written = written.is_ok();
+        if written.is_err() && self.own.is_some_and(|own| own.before == Duration::MAX) {
+            site::delete(&self.file)?;
+        }
+        written
     }
 
     /// Returns the latest feed, by any agent.
@@ -175,10 +189,11 @@ impl Watchdog {
 
     /// Those of all services, with the shortest timeout first.
     fn permits(&self) -> io::Result<Vec<Permit>> {
-        let mut permits = Vec::new();
+        let mut permits = Vec::from_iter(self.own);
         for entry in fs::read_dir(&self.folder).map_err(|error| about(&self.folder, &error))? {
             let path = entry?.path();
-            if path.extension().is_some_and(|kind| kind == GRANT) {
+            let is_known = self.own.is_some() && path == self.file;
+            if !is_known && path.extension().is_some_and(|kind| kind == GRANT) {
                 permits.extend(read::<Permit>(&path)?);
             }
         }

@@ -436,6 +436,11 @@ fn a_definition_that_is_wrong_or_writable_by_others_is_not_run() {
     pair.done("a", &["add", "shop", "--existing"]);
     pair.refused("a", &["add", "shop", "--existing", "--restarts", "2"], "no other option");
     pair.refused("a", &["add", "other", "--existing"], "there is no valid");
+    let docker = pair.path("docker");
+    std::os::unix::fs::symlink("/bin/sh", &docker).unwrap();
+    fs::write(&path, format!("resources = [{{ command = ['{docker}'] }}]")).unwrap();
+    pair.refused("a", &["add", "shop", "--existing"], "killing the command does not end it");
+    fs::write(&path, &text).unwrap();
     assert_eq!(pair.read("a/services/shop.toml"), text);
     fs::write(&path, format!("prefered = \"a\"\n{text}")).unwrap();
     pair.refused(

@@ -112,6 +112,12 @@ impl Monitor {
         }
     }
 
+    /// Its problem, or else that no check has ended yet.
+    pub(super) fn doubt(&self) -> Option<&str> {
+        self.problem()
+            .or((self.health() == Health::Pending).then_some("the check has not passed yet"))
+    }
+
     pub(super) fn problem(&self) -> Option<&str> {
         self.fault.as_deref().or(self.problem.as_deref())
     }

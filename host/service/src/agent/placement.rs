@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::cause::{BY_REQUEST, FAILBACK, MAINTENANCE};
 use crate::report::Fitness;
 use crate::summary::departure;
-use crate::{Definition, View};
+use crate::{Definition, Report, View};
 
 /// One machine's knowledge of the others.
 #[derive(Debug)]
@@ -16,6 +16,7 @@ pub(super) struct Placement {
     machine: String,
     prefer: Option<String>,
     failback: Option<Duration>,
+    digest: String,
     view: Option<View>,
     first_view_at: Duration,
     /// After the service's maintenance, the time by which the standbys should be back in line.
@@ -39,6 +40,7 @@ impl Placement {
             machine: machine.to_owned(),
             prefer: None,
             failback: None,
+            digest: String::new(),
             view: None,
             first_view_at: Duration::ZERO,
             standbys_due: Duration::ZERO,
@@ -57,7 +59,8 @@ impl Placement {
         if prefer != self.prefer {
             (self.prefer, self.preferred_since) = (prefer, None);
         }
-        self.failback = definition.failback.map(|delay| delay.0);
+        (self.failback, self.digest) =
+            (definition.failback.map(|delay| delay.0), definition.digest());
     }
 
     pub(super) fn machine(&self) -> &str {
@@ -77,8 +80,7 @@ impl Placement {
         } else if self.is_paused() && self.turn.is_some() && view.reports.len() > 1 {
             self.standbys_due = now + RETURN_LIMIT;
         }
-        let is_fit = |prefer: &str| view.is_in_line(prefer) && view.fitness(prefer) == Fitness::Fit;
-        let is_there = self.prefer.as_deref().is_some_and(is_fit);
+        let is_there = self.preferred(&view).is_some_and(|prefer| view.is_in_line(prefer));
         self.preferred_since = is_there.then(|| self.preferred_since.unwrap_or(now));
         if let Some(order) = view.order.as_ref().filter(|it| view.holder() == Some(&it.to)) {
             self.spent_order = Some(order.id);
@@ -129,8 +131,7 @@ impl Placement {
             self.keeps_until = now + YIELD_PAUSE;
             return true;
         }
-        self.behind()
-            .any(|it| Some(it) == self.prefer.as_deref() && view.fitness(it) == Fitness::Fit)
+        self.behind().any(|it| Some(it) == self.preferred(view))
     }
 
     /// Why the holder should hand over, if it should and another machine is ready.
@@ -156,6 +157,13 @@ impl Placement {
         let reports = self.view.as_ref()?.reports.iter();
         let between = reports.filter(|(_, report)| earlier < report.token && report.token < token);
         between.max_by_key(|(_, report)| report.token).map(|(name, it)| departure(name, it))
+    }
+
+    /// The preferred machine, if it is fit. One with another definition may prefer this one in turn.
+    fn preferred(&self, view: &View) -> Option<&str> {
+        let is_suited =
+            |report: &Report| report.digest == self.digest && report.fitness() == Fitness::Fit;
+        self.prefer.as_deref().filter(|prefer| view.reports.get(*prefer).is_none_or(is_suited))
     }
 
     /// The ready machines behind this one. Those ahead of a holder are gone.

@@ -383,8 +383,14 @@ fn a_failure_is_reported_until_the_next_turn_even_by_the_next_agent() {
 
 #[test]
 fn the_service_neither_fails_back_nor_is_passed_on_to_a_preferred_machine_that_is_unfit() {
-    for report in unfit() {
+    let redefined = Report { digest: "other".into(), ..Report::default() };
+    for report in unfit().into_iter().chain([redefined]) {
         let mut bench = Bench::standby(json!({"prefer": "a", "failback": "1s"}));
+        let digest = bench.agent.report().digest.clone();
+        let report = Report {
+            digest: if report.digest.is_empty() { digest } else { report.digest },
+            ..report
+        };
         bench.handle(Event::View(reported(&["b", "a"], "a", &report)));
         bench.renew();
         assert_eq!(bench.settle(), START);
@@ -422,6 +428,7 @@ fn a_standby_with_only_addresses_is_checked_and_takes_over_even_if_that_fails() 
     assert_eq!(bench.settle(), [&STOP[..], &[Release, Check]].concat());
     bench.handle(Event::View(line(&["a"])));
     assert_eq!(bench.settle(), [Queue]);
+    assert_eq!(bench.agent.report().problem.as_deref(), Some("the check has not passed yet"));
     for outcome in [Err("502".to_owned()), Ok(()), Err("502".to_owned())] {
         bench.handle(Event::Checked(outcome.clone()));
         bench.now += Duration::from_secs(1);
@@ -454,4 +461,19 @@ fn checks_and_policies_change_without_a_stop() {
         assert!(bench.agent.redefine(definition(options), bench.now).is_err());
     }
     assert_eq!((bench.settle(), &bench.agent.report().digest), (vec![], &digest));
+}
+
+#[test]
+fn a_start_that_has_failed_is_reported_while_the_stop_is_stuck() {
+    let mut bench = Bench::standby(json!({}));
+    bench.renew();
+    for action in [Start(Guard), Stop(Resource(1))] {
+        assert_eq!(bench.next(), Some(action));
+        bench.handle(Event::Done(Err("busy".to_owned())));
+    }
+    assert_eq!(bench.next(), None);
+    assert_eq!(
+        (bench.agent.report().state, bench.agent.report().has_failed()),
+        (State::Stuck, true)
+    );
 }

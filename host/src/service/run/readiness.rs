@@ -103,9 +103,9 @@ pub fn watch_flaws(
     site: Site,
     shared: SharedSpec,
     units: Option<Arc<Units>>,
+    examiner: Examiner,
     inbox: &Inbox,
 ) -> io::Result<()> {
-    let examiner = Examiner::new(&site, &shared.get().definition)?;
     let (mut lasting, mut examined, mut rounds) = (Vec::new(), None, 0);
     repeat(CHECK_INTERVAL, inbox, move || {
         let spec = shared.get();
@@ -123,7 +123,7 @@ pub fn watch_flaws(
             ];
             lasting = all.into_iter().flatten().collect();
         }
-        let seen = || match examiner.look() {
+        let seen = || match examiner.look(false) {
             Ok(sighting) => sighting.flaw,
             Err(why) => Some(format!("its processes cannot be examined: {why}")),
         };

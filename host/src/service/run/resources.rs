@@ -14,7 +14,7 @@ use super::{Inbox, Input, say, spawn};
 use crate::hold::guard::{Account, Deadline, Guarded, Reach, TOKEN, Task, TaskEvent};
 use crate::os::thread::JoinHandle;
 use crate::service::addresses::Addresses;
-use crate::service::containers::Part;
+use crate::service::containers::{Containers, Part};
 use crate::service::site::{self, Site};
 use crate::service::stops::Stops;
 use crate::service::units::Units;
@@ -33,6 +33,7 @@ pub struct Resources {
     /// The deadlines that the guards have got.
     deadlines: Option<Deadlines>,
     units: Option<Arc<Units>>,
+    containers: Option<Arc<Containers>>,
     /// With a watchdog, what confirms each stop.
     stops: Option<Arc<Stops>>,
     /// The guard of the units, which also removes the addresses.
@@ -68,6 +69,7 @@ impl Resources {
         site: Site,
         definition: Definition,
         units: Option<Arc<Units>>,
+        containers: Option<Arc<Containers>>,
         inbox: Inbox,
     ) -> io::Result<Self> {
         let task = definition.command().map(|words| task(&site, &definition, words)).transpose()?;
@@ -79,7 +81,10 @@ impl Resources {
         }
         let systemd = Systemd::find(&site.config.path).filter(|_| definition.watchdog.is_some());
         Ok(Self {
-            stops: systemd.map(|systemd| Arc::new(Stops::new(&site, systemd))),
+            stops: systemd
+                .zip(containers.clone())
+                .map(|(systemd, containers)| Arc::new(Stops::new(&site, systemd, containers))),
+            containers,
             revision: Arc::default(),
             site,
             definition,
@@ -173,10 +178,7 @@ impl Resources {
             }
             (Some(Resource::Unit(unit)), Some(units)) => {
                 let stops = self.stops_of(&unit);
-                if let Some(stops) = stops.clone() {
-                    let unit = unit.clone();
-                    spawn("observe", move || stops.observe(Part::Unit(&unit)))?;
-                }
+                self.observe(Some(unit.clone()))?;
                 let start = move || match stops {
                     Some(stops) => stops.start(&units, &unit),
                     None => units.start(&unit),
@@ -243,6 +245,24 @@ impl Resources {
         self.in_background(work).map(drop)
     }
 
+    /// Looks for the containers of a unit that starts, or else of the command.
+    fn observe(&self, unit: Option<String>) -> io::Result<()> {
+        let has_processes = unit.as_ref().is_none_or(|unit| unit.ends_with(".service"));
+        let Some(containers) = self.containers.clone().filter(|_| has_processes) else {
+            return Ok(());
+        };
+        let stops = self.stops.clone();
+        let work = move || {
+            let part = unit.as_deref().map_or(Part::Command, Part::Unit);
+            containers.observe(part, || match &stops {
+                Some(stops) => stops.note_containers(part),
+                // The search for flaws uses what this remembers, and reports its errors.
+                None => drop(containers.find(part)),
+            });
+        };
+        spawn("observe", work).map(drop)
+    }
+
     /// systemd itself knows whether a mount or a socket is gone.
     fn stops_of(&self, unit: &str) -> Option<Arc<Stops>> {
         self.stops.clone().filter(|_| unit.ends_with(".service"))
@@ -272,10 +292,8 @@ impl Resources {
         let Some(task) = &self.task else { return Err(Error::other("there is no command")) };
         let variables =
             [("CORACLE_SERVICE", self.site.service.clone()), (TOKEN, token.to_string())];
-        if let Some(stops) = self.stops.clone() {
-            stops.begin(Part::Command)?;
-            spawn("observe", move || stops.observe(Part::Command))?;
-        }
+        self.stops.iter().try_for_each(|stops| stops.begin(Part::Command))?;
+        self.observe(None)?;
         self.command = Some(Process::start(task, orderly(deadlines), &variables)?);
         Ok(())
     }
@@ -290,6 +308,14 @@ impl Resources {
                 && (last.invocations != invocations || last.at.elapsed() > pause)
         });
         if is_due {
+            // During maintenance, the operator may have restarted a unit.
+            let last = self.inspection.iter().flat_map(|last| &last.invocations);
+            let services = self.definition.units().filter(|unit| unit.ends_with(".service"));
+            for (unit, (old, new)) in services.zip(last.zip(&invocations)) {
+                if new.is_some() && new != old {
+                    self.observe(Some(unit.to_owned()))?;
+                }
+            }
             // systemd may be busy or restarting, which is no failure of the service.
             let warn = |why: &Error| log::warn!("the units cannot be inspected: {why}");
             let thread = self.in_background(move || units.inspect().inspect_err(warn).ok())?;

@@ -99,3 +99,15 @@ fn each_agent_learns_why_the_device_cannot_be_opened() {
         assert_eq!(agent.arm(active()).unwrap_err().kind(), ErrorKind::NotFound);
     }
 }
+
+#[test]
+fn the_device_is_fed_although_no_file_can_be_written() {
+    let (folder, [mut a, mut b]) = machine();
+    a.feed(Some(active())).unwrap();
+    b.feed(Some(Grant { before: now(), ..active() })).unwrap();
+    for file in [&a.file, &b.file, &a.folder.join(FED)] {
+        fs::create_dir(file.with_extension("new")).unwrap();
+    }
+    assert!(b.feed(IDLE).is_err() && a.feed(IDLE).is_err());
+    assert_eq!(writes(&folder), "..");
+}
