@@ -11,7 +11,7 @@ use crate::raft::{Install, Piece, SendChunk, Submitted};
 use crate::seal::{CRC, Seal};
 use crate::snapshot::{Head, Snapshot, SnapshotName};
 use crate::storage::{Persisted, Place, SaveOutcome, Saving, Staging, Storage};
-use crate::types::{EntryId, Ticks};
+use crate::types::{EntryId, Index, Ticks};
 
 type ErrorOf<P> = <<P as Platform>::Storage as Storage>::Error;
 
@@ -91,18 +91,32 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 
     #[inline]
     pub(super) fn take_snapshot(&mut self) -> Result<(), ErrorOf<P>> {
-        if let Some(Saving::Done(outcome)) = self.save()? {
+        if let Some(Saving::Done(outcome)) = self.save(self.raft.base_behind_snapshot())? {
             self.saved(outcome);
         }
         Ok(())
     }
 
-    /// Submits a snapshot of the applied state, if there is one. Kept out of line, because its
-    /// buffers are large.
+    /// Takes a snapshot that replaces all applied entries, unless that must wait. Returns whether a
+    /// snapshot is being saved.
+    #[cfg(feature = "alloc")]
+    #[doc(hidden)] // For coracle-server.
+    pub fn compact_now(&mut self) -> bool {
+        if !self.is_dead && self.raft.can_save_snapshot() {
+            match self.save(self.raft.applied()) {
+                Ok(Some(Saving::Done(outcome))) => self.saved(outcome),
+                Ok(Some(Saving::Submitted) | None) => {}
+                Err(error) => self.failure = Some(error),
+            }
+        }
+        self.raft.submitted_snapshot().is_some()
+    }
+
+    /// Submits a snapshot of the applied state, if there is one, after which the log will start
+    /// behind `base`. Kept out of line, because its buffers are large.
     #[inline(never)]
-    fn save(&mut self) -> Result<Option<Saving>, ErrorOf<P>> {
+    fn save(&mut self, base: Index) -> Result<Option<Saving>, ErrorOf<P>> {
         let Some(applied) = self.raft.applied_entry() else { return Ok(None) };
-        let base = self.raft.base_behind_snapshot();
         let Some(term) = self.raft.term_at(base) else { return Ok(None) };
         let configuration = self.raft.applied_configuration();
         let mut space = MembersBuffer::<MEMBERS>::new();

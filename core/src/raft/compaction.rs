@@ -135,7 +135,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         is_useful && self.can_save_snapshot()
     }
 
-    pub(super) fn can_save_snapshot(&self) -> bool {
+    pub(crate) fn can_save_snapshot(&self) -> bool {
         self.applied <= self.durability.durable_last()
             && !self.is_replacing_snapshot()
             && self.now >= self.snapshot_retry_at
