@@ -21,7 +21,7 @@ use crate::failure::Failure;
 use crate::guards::fault::caught;
 use crate::platform::{HostNode, ThreadMachine};
 use pending::{OWN_THREAD, Pending, Promise};
-use request::Request;
+use request::{Contact, Request};
 use submission::{Kind, Submission, Submitted};
 use view::View;
 
@@ -303,6 +303,12 @@ impl<M: ThreadMachine> Handle<M> {
     pub fn is_running(&self) -> bool {
         let told = self.ending.lock();
         told.end.is_none() || told.is_held
+    }
+
+    pub(crate) fn contact(&self) -> Pending<Contact> {
+        let (promise, pending) = self.pending(Failure::Refused);
+        self.ask(Request::Contact(promise));
+        pending
     }
 
     pub(crate) fn thread(&self) -> ThreadId {

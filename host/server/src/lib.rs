@@ -49,7 +49,7 @@
 //! | `disk` | writes and syncs, if there is a [`data_dir`](Server::data_dir) |
 //! | `snapshot` | writes one snapshot, to the disk or into memory |
 //! | `digest` | computes one digest of the state |
-//! | `operator` | runs one change of the leader or the members, for a [`ServiceHandle`] |
+//! | `operator` | runs one change of the leader or the members, or one [`Handle::compact`] |
 //! | `names` | resolves one name |
 //! | `keys` | watches the key file, if there is one |
 //!

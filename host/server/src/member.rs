@@ -31,7 +31,7 @@ use crate::datagram::Endpoint;
 use crate::datagram::seen::Observer;
 use crate::environment::{Environment, Outbox};
 use crate::handle::End;
-use crate::handle::request::{Follower, Request, Watcher};
+use crate::handle::request::{Contact, Follower, Request, Watcher};
 use crate::handle::view::View;
 use crate::inquiry::Inquiries;
 use crate::keys::keyring::Keyring;
@@ -420,6 +420,13 @@ impl<M: ThreadMachine> Member<M> {
                 }
             }
             Request::Look(look) => look(&self.node),
+            Request::Contact(promise) => promise.keep(Ok(Contact {
+                view: View::of(&self.node),
+                listen: self.roster.listen,
+                keys: self.settings.keys.clone(),
+                name: self.settings.name().map(|name| name.as_str().to_owned()),
+                patience: self.settings.patience,
+            })),
             Request::Watch(mut watcher) => {
                 watcher(&self.view);
                 self.watchers.push(watcher);

@@ -37,6 +37,9 @@ pub struct Report {
     pub names: BTreeMap<NodeId, String>,
     /// The other members' versions, for a caller that has asked them.
     pub versions: Versions,
+    /// The members that run another build of its [`Service`](crate::Service), so that the leader
+    /// asks about each command.
+    pub other_builds: Vec<NodeId>,
     /// Warnings about the state machine.
     added: Vec<Warning>,
 }
@@ -51,6 +54,7 @@ impl Report {
             witnesses: Vec::new(),
             names: BTreeMap::new(),
             versions: Versions::new(),
+            other_builds: Vec::new(),
             added: Vec::new(),
         }
     }
@@ -91,6 +95,8 @@ struct Form {
     version: String,
     #[serde(skip)]
     versions: Versions,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    other_builds: Vec<u32>,
     epoch: Option<String>,
     role: String,
     #[serde(skip)]
@@ -198,6 +204,7 @@ impl Form {
             incarnation: status.member.incarnation.to_string(),
             version: status.version().to_string(),
             versions: report.versions.beside(status),
+            other_builds: report.other_builds.iter().map(|id| id.0).collect(),
             epoch: (status.epoch != Epoch(0)).then(|| status.epoch.to_string()),
             role: status.role.to_string(),
             is_first_candidate: is_first_candidate(status),

@@ -1,6 +1,7 @@
 //! A replicated service from ordinary Rust types: see [`Service`].
 
 mod admission;
+mod build;
 mod builder;
 mod encoding;
 mod envelope;
@@ -11,6 +12,8 @@ mod leadership;
 mod ledger;
 mod remote;
 mod replica;
+mod samples;
+mod warnings;
 
 use std::path::Path;
 
@@ -30,6 +33,9 @@ pub use remote::Remote;
 pub use replica::Replica;
 pub(crate) use replica::needs_marks;
 
+use build::Build;
+use encoding::{Rules, Stamp};
+
 use crate::failure::Failure;
 use crate::guards::hash::hash_bytes;
 
@@ -44,15 +50,15 @@ use crate::guards::hash::hash_bytes;
 /// `Arc::make_mut`, and not through a `Mutex` or an atomic inside it.
 ///
 /// Commands, responses and the state are stored as MessagePack with their field and variant names. A
-/// command or a snapshot whose serialized data would not read back is refused, with the reason. A
+/// command or a snapshot that would not decode, or would lose structure, is refused with the reason. A
 /// field with `#[serde(skip)]` or `skip_serializing` is never serialized, so nothing notices that it is
 /// lost, except a test with `coracle-testing`.
 ///
 /// # Upgrades
 ///
-/// A member never uses a command or a snapshot that it does not understand completely. The leader
-/// refuses a command that a running member does not understand, and a member stops at a snapshot or
-/// a committed command of which it would lose anything. Data that coracle 0.1.0 wrote is exempt.
+/// A member never loses structure that another build wrote: a field, a variant or an element. The
+/// leader refuses such a command, and a member stops at such a snapshot or committed command. A scalar
+/// that reads back differently only logs a warning, so narrowing a type is at your own risk.
 ///
 /// So add variants and fields freely, and give each new field a `#[serde(default)]`. Never change
 /// what an existing command does: members apply it at different times, with different versions.
@@ -61,8 +67,13 @@ pub trait Service: Clone + Serialize + DeserializeOwned + Send + 'static {
     /// bytes, and must never change.
     const NAME: &'static str;
 
-    /// The fields of earlier versions that this one drops or converts on purpose, by their serialized
-    /// names, at any depth of the state or a command. Losing any other field stops the member.
+    /// The fields of earlier versions whose data this one discards on purpose. Losing any other field
+    /// stops the member.
+    ///
+    /// An entry is a place: `state` or `command`, and the serialized names of the fields and variants
+    /// that lead there, such as `"state.jobs.owner"` or `"command.Push.owner"`. Collections add no
+    /// name. An entry may leave out the start of its place, as a recursive type needs. A bare name thus
+    /// matches every field of that name, even a later one, and logs a warning.
     const RETIRED_FIELDS: &'static [&'static str] = &[];
 
     /// A request to change the state.
@@ -88,8 +99,8 @@ pub trait Service: Clone + Serialize + DeserializeOwned + Send + 'static {
 
 /// Hashes a value, with the same result on every platform.
 ///
-/// The order of entries does not count in any map, nor in a `HashSet` or `BinaryHeap`. It counts in
-/// all other sequences.
+/// The order of entries does not count in any map, nor in any crate's `HashSet` or `BinaryHeap`. It
+/// counts in all other sequences.
 pub fn digest(value: &impl Serialize) -> u64 {
     fingerprint::ordered(value).map_or_else(|why| hash_bytes(why.as_bytes()), |it| it.digest)
 }
@@ -97,9 +108,25 @@ pub fn digest(value: &impl Serialize) -> u64 {
 /// Writes a state as a snapshot would, and returns what a restarted member would read.
 ///
 /// # Errors
-/// Why it cannot be written, or does not read back as it was.
+/// Why it cannot be written, or would lose structure.
 pub fn round_trip<S: Service>(state: &S) -> Result<S, String> {
-    encoding::encode_command(state).map(|encoded| encoded.decoded)
+    encoding::encode(state, encoding::STATE, Build::of::<S>().stamp()).map(|it| it.decoded)
+}
+
+/// The places whose scalars another type reads differently. `root` is `"state"` or `"command"`.
+///
+/// # Errors
+/// Why the value cannot be encoded or decoded.
+#[doc(hidden)] // For `coracle-testing`, which fails where members only warn.
+pub fn changes<T: Serialize + DeserializeOwned>(
+    value: &(impl Serialize + DeserializeOwned),
+    root: &'static str,
+    retired: &[&str],
+) -> Result<Vec<String>, String> {
+    let encoded = encoding::encode(value, root, Stamp::default())?;
+    let (_, findings) =
+        Document::parse(encoded.bytes)?.read::<T>(Rules { root, retired, stamp: None })?;
+    Ok(findings.changed.difference(&encoded.changed).cloned().collect())
 }
 
 /// Encodes a value as a response, and decodes it as another type, whatever that loses.

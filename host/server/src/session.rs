@@ -1,11 +1,13 @@
 //! A blocking client: the core's client on a [`Transport`].
 
 mod admin;
+mod compaction;
 mod epochs;
 mod following;
 mod link;
 mod names;
 mod operation;
+mod operator;
 mod reading;
 mod refusals;
 mod reports;

@@ -5,6 +5,7 @@ mod clock;
 mod memory;
 mod metered;
 mod notes;
+mod overflow;
 pub(crate) mod peers;
 mod stored;
 mod unsaved;
@@ -35,6 +36,7 @@ use clock::{Clock, elapsed};
 use memory::Snapshots;
 use metered::Metered;
 pub use notes::{Note, Notes, read_note};
+use overflow::Overflow;
 pub use peers::Peers;
 pub use stored::{log_needed, members, stated_log};
 use unsaved::Unsaved;
@@ -85,6 +87,7 @@ pub struct Timed {
     /// Since when it lacks space for commands, or for a snapshot.
     full_since: Option<Ticks>,
     unsaved: Unsaved,
+    overflow: Overflow,
 }
 
 impl HostStorage {
@@ -183,9 +186,11 @@ impl HostStorage {
                 recovered.last.index
             );
         }
+        let notes = Notes::new(files, is_real);
         let timed = Timed {
             disk,
-            notes: Notes::new(files, is_real),
+            overflow: Overflow::open(&notes, recovered.base.index),
+            notes,
             verifier: None,
             clock: Clock::default(),
             saving: Stopwatch { is_real, started: None },
@@ -303,7 +308,7 @@ impl HostStorage {
     /// Whether the directory [had a long log](Disk::needs_replay) when it was opened.
     #[must_use]
     pub const fn needs_replay(&self) -> bool {
-        matches!(self, Self::Disk(timed) if timed.disk.needs_replay())
+        matches!(self, Self::Disk(timed) if timed.disk.needs_replay() || timed.overflow.needs_replay)
     }
 
     /// Whether the directory's snapshot is larger than this, and a long log is not allowed yet.
@@ -427,6 +432,9 @@ impl Timed {
         if let Some(saved) = news.saved {
             self.unsaved.on_outcome(saved == SaveOutcome::NoRoom, self.clock);
             self.saving.stop(saved, self.clock, "on the disk");
+            if let SaveOutcome::Kept(_) = saved {
+                self.overflow.on_saved();
+            }
         }
         if news.is_installed {
             self.unsaved.on_outcome(false, self.clock);
@@ -455,6 +463,7 @@ impl Timed {
             &|sink: &mut dyn Sink| verifier::write(self.verifier.as_ref(), contents, sink);
         let saving =
             self.saving.start(self.clock, || self.disk.save_snapshot(snapshot, contents))?;
+        self.overflow.on_submitted(snapshot.base.index);
         if matches!(saving, Saving::Submitted) {
             self.unsaved.on_submitted(self.clock);
         }
@@ -491,7 +500,7 @@ impl Storage for HostStorage {
 
     #[inline]
     fn keeps_long_log(&self) -> bool {
-        matches!(self, Self::Disk(timed) if timed.disk.keeps_long_log())
+        matches!(self, Self::Disk(timed) if timed.disk.keeps_long_log() || timed.overflow.is_allowed)
     }
 
     fn wants_snapshot(&self) -> bool {

@@ -3,25 +3,36 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use coracle_server::service::digest;
+use coracle_server::service::{convert, digest};
 use coracle_server::{Server, Service};
 use coracle_world::Launcher;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::ledger::{Effect, Ledger, Subject, fail};
 use crate::version::Version;
 
 /// `VERSION` is the place of its [`Subject`] in the ledger.
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(bound = "S: Service")]
+#[derive(Clone)]
 pub struct Checked<S, const VERSION: usize> {
     state: S,
     applied: usize,
     /// These two are false after a restore.
-    #[serde(skip)]
     is_original: bool,
-    #[serde(skip)]
     is_compared: bool,
+}
+
+/// A tuple adds no name to the places of the state's fields.
+impl<S: Service, const VERSION: usize> Serialize for Checked<S, VERSION> {
+    fn serialize<K: Serializer>(&self, serializer: K) -> Result<K::Ok, K::Error> {
+        (&self.state, self.applied).serialize(serializer)
+    }
+}
+
+impl<'de, S: Service, const VERSION: usize> Deserialize<'de> for Checked<S, VERSION> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (state, applied) = Deserialize::deserialize(deserializer)?;
+        Ok(Self { state, applied, is_original: false, is_compared: false })
+    }
 }
 
 impl<S: Service<Command: Debug>, const VERSION: usize> Checked<S, VERSION> {
@@ -54,7 +65,9 @@ impl<S: Service<Command: Debug>, const VERSION: usize> Checked<S, VERSION> {
 
     fn digest_as_newest(&self) -> u64 {
         Self::check(|subject| {
-            (subject.digest_as_newest)(&self.state)
+            let restored =
+                subject.version.is_inexact.then(|| convert::<S>(&self.state)).transpose()?;
+            (subject.digest_as_newest)(restored.as_ref().unwrap_or(&self.state))
                 .map_err(|why| format!("the new version cannot read the old one's state: {why}"))
         })
     }

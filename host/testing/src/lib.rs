@@ -114,6 +114,7 @@ impl<S: Service<Command: Debug>> Simulation<S> {
             generate: Rc::new(RefCell::new(generate)),
             invariant: Rc::new(|_| {}),
             equality: Equality::new(None, None, None),
+            is_inexact: false,
         };
         let settings = Settings { seeds: 0..4, members: 3, commands: 200, log: (256 << 10, 128) };
         Self { version, settings }
@@ -165,7 +166,13 @@ impl<S: Service<Command: Debug>> Simulation<S> {
     /// Tests the upgrade from this version of the service to the next. Of `next`, the initial state,
     /// the generator, the invariant and the equality count; the other options are those of `self`.
     pub fn upgrade_to<New: Service>(self, next: Simulation<New>) -> Upgrade<S, New> {
-        Upgrade { old: self.version, new: next.version, settings: self.settings, rolls_back: true }
+        Upgrade {
+            old: self.version,
+            new: next.version,
+            settings: self.settings,
+            rolls_back: true,
+            converted: Vec::new(),
+        }
     }
 
     /// Plays all seeds.

@@ -1,10 +1,11 @@
 //! Plays an upgrade from one version of a service to the next.
 
+use std::cell::RefCell;
 use std::fmt::Debug;
 use std::rc::Rc;
 
 use coracle::{Index, NodeId};
-use coracle_server::service::{convert, digest};
+use coracle_server::service::{changes, convert, digest};
 use coracle_server::{Reason, Service};
 use coracle_world::Launcher;
 
@@ -13,7 +14,7 @@ use crate::cluster::Cluster;
 use crate::ledger::Ledger;
 use crate::version::Version;
 use crate::workload::Workload;
-use crate::{Settings, Summary};
+use crate::{Random, Settings, Summary};
 
 /// A test of two versions of a service, from [`Simulation::upgrade_to`](crate::Simulation::upgrade_to).
 ///
@@ -27,13 +28,16 @@ use crate::{Settings, Summary};
 /// 5. One member starts the old version once more. It must stop, or have all the data.
 ///
 /// Beside the checks of a [`Simulation`](crate::Simulation), the two versions must have the same state
-/// after every command, as the new one reads it, and the same response, as the old one reads it.
+/// after every command, as the new one reads it, and the same response, as the old one reads it. The
+/// new version must read each scalar as the old one wrote it, unless it is
+/// [converted](Self::converting).
 #[must_use = "a simulation does nothing until it is run"]
 pub struct Upgrade<Old: Service, New: Service> {
     pub(crate) old: Version<Old>,
     pub(crate) new: Version<New>,
     pub(crate) settings: Settings,
     pub(crate) rolls_back: bool,
+    pub(crate) converted: Vec<String>,
 }
 
 impl<Old: Service<Command: Debug>, New: Service<Command: Debug>> Upgrade<Old, New> {
@@ -42,6 +46,14 @@ impl<Old: Service<Command: Debug>, New: Service<Command: Debug>> Upgrade<Old, Ne
     /// Use it for an upgrade that cannot be undone, such as one that renames a field with `alias`.
     pub fn without_rollback(self) -> Self {
         Self { rolls_back: false, ..self }
+    }
+
+    /// Lets the new version read the scalars at a place, such as `"state.jobs.due"`, as other ones.
+    ///
+    /// Use it for a deliberate conversion, such as from a text to a date.
+    pub fn converting(mut self, place: &str) -> Self {
+        self.converted.push(place.to_owned());
+        self
     }
 
     /// Plays all seeds.
@@ -66,7 +78,8 @@ impl<Old: Service<Command: Debug>, New: Service<Command: Debug>> Upgrade<Old, Ne
                 "an upgrade needs at least 3 members, since each is down in turn".to_owned()
             );
         }
-        let Self { old, new, settings, rolls_back } = self;
+        let Self { old, new, settings, rolls_back, converted } = self;
+        let old = with_check_of_scalars::<Old, New>(old, converted.into());
         let (log, commands) = (settings.log, settings.commands);
         settings.play(Old::NAME, move |cluster| {
             let launchers = [
@@ -86,6 +99,34 @@ impl<Old: Service<Command: Debug>, New: Service<Command: Debug>> Upgrade<Old, Ne
             Play::<Old, New> { cluster, launchers, old, new, rolls_back }.run(commands);
         })
     }
+}
+
+/// Members only warn of a scalar that changes. This makes the old version's data fail for it.
+fn with_check_of_scalars<Old: Service, New: Service>(
+    old: Version<Old>,
+    converted: Rc<[String]>,
+) -> Version<Old> {
+    let check = move |changes: Result<Vec<String>, String>| {
+        // The members report data that does not decode.
+        if let Some(place) = changes.iter().flatten().find(|place| !converted.contains(place)) {
+            panic!(
+                "the new version reads a value in `{place}` differently, so its type is narrower. If \
+                 it converts the value on purpose, add `converting({place:?})`"
+            );
+        }
+    };
+    let (invariant, generate) = (Rc::clone(&old.invariant), Rc::clone(&old.generate));
+    let check_state = check.clone();
+    let invariant = move |state: &Old| {
+        invariant(state);
+        check_state(changes::<New>(state, "state", New::RETIRED_FIELDS));
+    };
+    let generate = move |random: &mut Random, state: &Old| {
+        let command = generate.borrow_mut()(random, state);
+        check(changes::<New::Command>(&command, "command", New::RETIRED_FIELDS));
+        command
+    };
+    Version { invariant: Rc::new(invariant), generate: Rc::new(RefCell::new(generate)), ..old }
 }
 
 struct Play<'a, Old, New> {

@@ -18,17 +18,25 @@ pub struct Version<S: Service> {
     pub generate: Generate<S>,
     pub invariant: Rc<dyn Fn(&S)>,
     pub equality: Equality<S>,
+    /// Whether a state has read back as an equal one with another digest.
+    pub is_inexact: bool,
 }
 
 type Generate<S> = Rc<RefCell<dyn FnMut(&mut Random, &S) -> <S as Service>::Command>>;
 
 impl<S: Service<Command: Debug>> Version<S> {
-    pub fn check_state(&self, state: &S) -> Result<(), String> {
+    pub fn check_state(&mut self, state: &S) -> Result<(), String> {
         (self.invariant)(state);
         let lost = |why: &str| format!("the state would not survive a restart, because {why}");
         let restored = round_trip(state).map_err(|why| lost(&why))?;
         if restored.digest() != state.digest() {
-            return Err(REORDERED.to_owned());
+            // An equal value, such as zero for minus zero, changes only once.
+            let is_stable =
+                round_trip(&restored).map_err(|why| lost(&why))?.digest() == restored.digest();
+            if !is_stable || self.equality.state.is_none() {
+                return Err(REORDERED.to_owned());
+            }
+            self.is_inexact = true;
         }
         if differs(self.equality.state, state, &restored) {
             return Err(lost(SKIPPED));
@@ -72,7 +80,8 @@ fn letters(value: &impl Debug) -> Vec<u8> {
 }
 
 const REORDERED: &str = "the state has another digest after a restart: if it writes a set as a list in any \
-    order, sort that, or override `Service::digest`";
+    order, sort that, or override `Service::digest`. If a value reads back as an equal one, use \
+    `equality!`";
 const SKIPPED: &str =
     "a part of it is not serialized: look for `#[serde(skip)]` and `skip_serializing`";
 const AMBIGUOUS: &str = "it reads back as another value: look for `skip_deserializing`, for \

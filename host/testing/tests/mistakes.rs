@@ -265,3 +265,25 @@ fn long_commands_pass_with_a_larger_log() {
     };
     Simulation::new(Jobs::default, long).log(1 << 20, 512).seeds(0..1).run();
 }
+
+#[test]
+fn a_value_that_reads_back_as_an_equal_one_passes() {
+    #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+    struct Balance(#[serde(deserialize_with = "without_minus_zero")] f64);
+    fn without_minus_zero<'de, D: serde::Deserializer<'de>>(from: D) -> Result<f64, D::Error> {
+        f64::deserialize(from).map(|number| number + 0.0)
+    }
+    impl Service for Balance {
+        const NAME: &str = "balance";
+        type Command = u8;
+        type Response = ();
+
+        fn apply(&mut self, refund: u8) {
+            if refund < 2 {
+                self.0 = -f64::from(refund);
+            }
+        }
+    }
+    let refunds = Simulation::new(Balance::default, |random, _| random.pick(0..9).unwrap());
+    refunds.equality(equality!(Balance)).seeds(0..1).run();
+}

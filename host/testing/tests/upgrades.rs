@@ -127,6 +127,23 @@ fn a_dropped_field_must_be_retired() {
         &["`calls`", "RETIRED_FIELDS"],
     );
     upgrade::<Counting, Retiring>(|_| 1, |_| 2).without_rollback().run();
+    version!(Placed { total: u64 } retires "state.calls", |it, more: u16| add(&mut it.total, more));
+    upgrade::<Counting, Placed>(|_| 1, |_| 2).without_rollback().run();
+}
+
+#[test]
+fn a_narrower_type_is_found_unless_it_is_a_stated_conversion() {
+    version!(Exact { last: f64 }, |it, tenths: u8| {
+        it.last = f64::from(tenths) / 10.0;
+        0
+    });
+    version!(Rough { last: f32 }, |it, tenths: u8| {
+        it.last = f32::from(tenths) / 10.0;
+        0
+    });
+    let narrowing = || upgrade::<Exact, Rough>(|_| 1, |_| 1).without_rollback();
+    assert_finds(narrowing().try_run(), &["a value in `state.last`", "narrower"]);
+    narrowing().converting("state.last").run();
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! They start with bytes that no state machine's query does, so earlier versions refuse them as malformed.
 
-use coracle::{Epoch, Index};
+use coracle::{Epoch, Index, NodeId};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::hash::mix;
@@ -21,8 +21,12 @@ pub enum Probe<'a> {
         #[serde(borrow, with = "serde_bytes")]
         part: &'a [u8],
     },
-    /// Asks for the highest format of a service's snapshot that the member reads, a `u8`.
+    /// Asks for the version of the member's guards, a `u8`: 2 for release 0.1.1, or [`FORMAT`].
     Format,
+    /// Asks a member to replace its log up to an index by a snapshot: a [`Compacted`].
+    Compact { member: NodeId, index: Index },
+    /// Asks which other members run another build of its service, a `Vec<NodeId>`.
+    Builds,
 }
 
 /// The digest of a state.
@@ -36,6 +40,17 @@ pub struct Digest {
     /// Version 0.1.0 sends none, and ignores it. So a digest must be the end of its message.
     #[serde(deserialize_with = "unless_absent")]
     pub outline: Option<Outline>,
+    /// Versions up to 0.1.1 send none.
+    #[serde(deserialize_with = "unless_absent")]
+    pub restored: Option<Restored>,
+}
+
+/// The digest that a state has after a restart, which may turn a value into an equal one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Restored {
+    /// It is costly, so a member takes it only once it has seen another digest than its own.
+    NotTaken,
+    Taken(u64),
 }
 
 /// What a state shows of its types, as a hash for each group of places in it.
@@ -57,6 +72,14 @@ pub enum Sampled {
     Incomplete,
     Decodes,
     Fails(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Compacted {
+    Done,
+    Saving,
+    /// Why it takes no snapshot now.
+    Held(String),
 }
 
 /// The outcome of a probe.
@@ -81,8 +104,23 @@ impl Digest {
     /// Whether the states differ, or `None` if the digests cannot tell.
     pub fn differs_from(self, other: Self) -> Option<bool> {
         let agree = self.outline.zip(other.outline).is_some_and(|(ours, theirs)| ours.fits(theirs));
-        (self.build == other.build || self.shape == other.shape || agree)
-            .then_some(self.value != other.value)
+        let is_comparable = self.build == other.build || self.shape == other.shape || agree;
+        let is_equal = self.values().any(|ours| other.values().any(|theirs| ours == theirs));
+        let is_final = ![self.restored, other.restored].contains(&Some(Restored::NotTaken));
+        (is_comparable && (is_equal || is_final)).then_some(!is_equal)
+    }
+
+    /// Whether only this state's [`Restored`] digest keeps a comparison from a result.
+    pub fn is_in_doubt(self, other: Self) -> bool {
+        let [ours, theirs] = [self, other].map(|it| Self { restored: None, ..it });
+        self.restored == Some(Restored::NotTaken)
+            && self.differs_from(other).is_none()
+            && ours.differs_from(theirs).is_some()
+    }
+
+    fn values(self) -> impl Iterator<Item = u64> {
+        let restored = if let Some(Restored::Taken(it)) = self.restored { Some(it) } else { None };
+        restored.into_iter().chain([self.value])
     }
 }
 
@@ -105,7 +143,9 @@ impl Outline {
     }
 }
 
-fn unless_absent<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Outline>, D::Error> {
+fn unless_absent<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
     Ok(Option::deserialize(deserializer).unwrap_or(None))
 }
 
@@ -129,5 +169,7 @@ pub fn append(bytes: Vec<u8>, value: &impl Serialize) -> Vec<u8> {
     postcard::to_extend(value, bytes).expect("a vector grows, and our types have known lengths")
 }
 
+/// Members with this format collect several samples at once, and accept scalars that change.
+pub const FORMAT: u8 = 3;
 /// It starts with an overlong varint.
 const MAGIC: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xffcoracle";

@@ -8,8 +8,10 @@ use coracle::{Epoch, Outcome};
 
 use crate::failure::Failure;
 use crate::failure::reason::Opening;
+use crate::handle::pending::Promise;
 use crate::handle::submission::Submission;
 use crate::handle::view::View;
+use crate::keys::keyring::Keyring;
 use crate::platform::{HostNode, ThreadMachine};
 use crate::transfer::TooLong;
 
@@ -19,6 +21,7 @@ pub enum Request<M: ThreadMachine> {
     Read(Answer<M>, Option<Duration>),
     /// A read of the node as it is.
     Look(Look<M>),
+    Contact(Promise<Contact>),
     Watch(Watcher),
     Follow(Follower<M>),
     /// The result of a lookup.
@@ -36,6 +39,15 @@ impl<M: ThreadMachine> Request<M> {
             done(Ending::Failed(Failure::Refused(Opening::MemberEnded.to_string()), None));
         }
     }
+}
+
+/// What a session needs to reach a member's cluster.
+pub struct Contact {
+    pub view: View,
+    pub listen: SocketAddr,
+    pub keys: Option<Keyring>,
+    pub name: Option<String>,
+    pub patience: Duration,
 }
 
 /// How a submission has ended.

@@ -24,6 +24,8 @@ pub struct View {
     pub is_committed: bool,
     /// The members, by ascending id.
     pub members: Vec<Member>,
+    /// Whether it leads, and has applied all entries of earlier leaders.
+    pub(crate) is_established: bool,
 }
 
 impl View {
@@ -40,6 +42,7 @@ impl View {
             version: configuration.index,
             is_committed: configuration.index <= raft.commit(),
             members: configuration.members.iter().copied().collect(),
+            is_established: is_established(node),
         }
     }
 
@@ -50,6 +53,7 @@ impl View {
         let now = (raft.member(), raft.role(), raft.term(), raft.leader(), raft.condition());
         now != (self.member, self.role, self.term, self.leader, self.condition)
             || (version, version <= raft.commit()) != (self.version, self.is_committed)
+            || self.leads() && !self.is_established && is_established(node)
     }
 
     /// Whether this member leads, as far as it knows.
@@ -57,4 +61,10 @@ impl View {
     pub fn leads(&self) -> bool {
         self.role == RoleName::Leader
     }
+}
+
+/// A leader's first entry follows all that earlier ones have committed.
+fn is_established<M: StateMachine>(node: &HostNode<M>) -> bool {
+    let raft = node.raft();
+    raft.role() == RoleName::Leader && raft.applied_entry().is_some_and(|it| it.term == raft.term())
 }

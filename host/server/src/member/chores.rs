@@ -9,6 +9,7 @@ pub mod joining;
 pub mod long_log;
 pub mod moving;
 pub mod other_cluster;
+pub mod overflow;
 pub mod promise;
 pub mod removal;
 pub mod small_members;

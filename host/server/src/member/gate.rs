@@ -1,6 +1,6 @@
 //! How a member holds back commands that another member may not understand. `service::gate` decides.
 
-use coracle::Ticks;
+use coracle::{NodeId, Ticks};
 
 use super::contacts::Contacts;
 use super::requests::uploads::Held;
@@ -22,6 +22,15 @@ pub trait Gate<M: ThreadMachine> {
 
     /// Takes part of a command that the leader asks about.
     fn on_sample(&mut self, checksum: u32, length: usize, offset: usize, part: &[u8]) -> Sampled;
+
+    /// The other members that have announced another build.
+    fn other_builds(&self, node: &HostNode<M>) -> Vec<NodeId>;
+
+    /// Whether a member runs version 0.1.0, to which this one must be able to return.
+    fn has_earlier_member(&self, node: &HostNode<M>) -> bool;
+
+    /// Has further digests include the state after a restart.
+    fn doubt_digests(&self, node: &HostNode<M>);
 }
 
 pub enum Action<M: ThreadMachine> {

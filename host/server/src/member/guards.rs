@@ -8,17 +8,18 @@ use std::time::Duration;
 
 use coracle::message::{Admin, Answer, Refusal, Want};
 use coracle::wire::ClientRoute;
-use coracle::{Change, ClientRequest, RoleName, Ticks, Timing};
+use coracle::{Change, ClientRequest, Index, NodeId, RoleName, Storage, Ticks, Timing};
 use log::{error, warn};
 
 use super::Member;
+use super::chores::overflow;
 use super::gate::{Action, Gate};
 use crate::address::place;
 use crate::datagram::Endpoint;
 use crate::environment::Outbox;
 use crate::guards::digest::Freeze;
 use crate::guards::name::Name;
-use crate::guards::probe::{self, Probe, Sampled};
+use crate::guards::probe::{self, Compacted, Probe, Sampled};
 use crate::inquiry::Inquiries;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{CLUSTER, ThreadMachine};
@@ -80,6 +81,16 @@ impl<M: ThreadMachine> Member<M> {
             (false, None) | (true, Some(_)) => {}
         }
         node.report_machine(diverged_from, fault.is_some());
+        let gate = guards.gate.as_ref();
+        overflow::update(
+            node,
+            fault.is_some() && !gate.is_some_and(|it| it.has_earlier_member(node)),
+        );
+        if let Some(gate) =
+            gate.filter(|_| guards.comparison.as_ref().is_some_and(|it| it.is_in_doubt()))
+        {
+            gate.doubt_digests(node);
+        }
         match guards.gate.as_mut().and_then(|gate| gate.update(node, contacts, now)) {
             Some(Action::Submit(request)) => self.on_request(now, request),
             Some(Action::Poll) => {}
@@ -141,7 +152,14 @@ impl<M: ThreadMachine> Member<M> {
         let Self { guards, node, environment, .. } = self;
         match probe {
             Probe::Name => probe::append(Vec::new(), &self.settings.name().map(Name::as_str)),
-            Probe::Format => probe::append(Vec::new(), &2_u8),
+            Probe::Format => probe::append(Vec::new(), &probe::FORMAT),
+            Probe::Compact { member, index } => {
+                probe::append(Vec::new(), &self.compact(member, index))
+            }
+            Probe::Builds => {
+                let others = guards.gate.as_ref().map(|gate| gate.other_builds(node));
+                probe::append(Vec::new(), &others.unwrap_or_default())
+            }
             Probe::Digest { epoch, index, leader } => {
                 let comparison = guards.comparison.as_mut();
                 let progress = comparison
@@ -155,6 +173,28 @@ impl<M: ThreadMachine> Member<M> {
                 };
                 probe::append(Vec::new(), &sampled)
             }
+        }
+    }
+
+    /// Works towards a log that starts after this index.
+    fn compact(&mut self, member: NodeId, index: Index) -> Compacted {
+        let (raft, storage) = (self.node.raft(), self.node.storage());
+        let held = |why: &str| Compacted::Held(why.to_owned());
+        if member != self.roster.id {
+            return held("another node has its address");
+        }
+        if raft.base().index >= index && storage.has_dropped(index) {
+            return Compacted::Done;
+        }
+        if raft.applied() < index {
+            return held("it has not caught up");
+        }
+        let has_trouble = storage.full_for() > Ticks(0) || storage.unwritten_for() > HUNG;
+        let is_saving = self.node.compact_now();
+        match self.settings.bad_snapshot.get() {
+            Some(_) => held("its snapshot could not be restored, and its log says why"),
+            None if is_saving && !has_trouble => Compacted::Saving,
+            None => held("its storage is full or busy"),
         }
     }
 
@@ -181,3 +221,6 @@ impl<M: ThreadMachine> Member<M> {
         }
     }
 }
+
+/// A snapshot that makes no progress for this long does not count as being written.
+const HUNG: Ticks = Ticks(60_000_000);

@@ -84,6 +84,11 @@ impl fmt::Display for Form {
         } else {
             writeln!(f, "version       {}", self.versions)?;
         }
+        if !self.other_builds.is_empty() {
+            let nodes = Vec::from_iter(self.other_builds.iter().map(|id| format!("node {id}")));
+            let nodes = nodes.join(", ");
+            writeln!(f, "builds        another on {nodes}: the leader asks about each command")?;
+        }
         if !self.peers.is_empty() {
             writeln!(f, "\n{PEERS}")?;
         }

@@ -115,8 +115,8 @@ pub(crate) fn diverged(id: NodeId) -> Warning {
 }
 
 fn bad_snapshot() -> Warning {
-    let text = "its last snapshot could not be restored, so it keeps its log and refuses commands once that \
-        is full: the node's log says why; fix the program and restart it";
+    let text = "its last snapshot could not be restored, so it keeps its log, which grows until one \
+        can: the node's log says why; remove the value with a command, or fix the program";
     Warning { kind: "bad_snapshot", r#for: None, text: text.to_owned() }
 }
 

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use coracle::NodeId;
 
-use super::ledger::{Build, Ledger, Subject, Verdict};
+use super::build::Build;
+use super::ledger::{Ledger, Subject, Verdict};
 use crate::guards::hash::hash_bytes;
 
 /// What a replica and its gate tell each other. It is not replicated.

@@ -25,7 +25,8 @@ impl<S: Service> Server<Replica<S>> {
         let faults = replica.faults().clone();
         let shared = faults.clone();
         // A clone that shares data with the running state does not stay initial.
-        let encoded = faults.is_shared().then(|| encoding::encode_state(&initial).ok()).flatten();
+        let encode = || encoding::encode_state(&initial, replica.build().stamp()).ok();
+        let encoded = faults.is_shared().then(encode).flatten();
         let fresh = move || match encoded.as_ref().map(|it| encoding::decode(&it.bytes)) {
             Some(decoded) => decoded.expect("it was read back before"),
             None => initial.clone(),
@@ -94,9 +95,7 @@ impl<S: Service> Builder<S> {
     /// # Errors
     /// As [`Server::start`].
     pub fn start(self) -> io::Result<ServiceHandle<S>> {
-        let keys = self.server.settings.keys.clone();
-        let (handle, listen) = self.server.spawn()?;
-        Ok(ServiceHandle::new(handle, listen, keys))
+        self.server.start().map(ServiceHandle::new)
     }
 }
 

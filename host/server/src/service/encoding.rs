@@ -3,22 +3,30 @@
 //! A command or a state is followed by its writer's [`Notes`], which version 0.1.0 neither writes nor
 //! reads. MessagePack has one `nil`, so a `Some` around it is marked by the unused byte `0xc1`.
 
+mod census;
 mod defaults;
 mod item;
+mod kept;
 mod loss;
+mod names;
 mod reader;
 mod writer;
+mod written;
 
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use super::fingerprint::{self, Fingerprint};
 use crate::guards::hash::mix;
 use crate::guards::probe::append;
 use item::Item;
-use loss::{Comparison, Side};
-pub use loss::{Loss, Scope};
-use writer::{Name, Writer};
+pub use loss::{Findings, Lost};
+use names::Cursor;
+use writer::Writer;
 
 /// A value's bytes, and what they decode to.
 pub struct Encoded<T> {
@@ -27,31 +35,58 @@ pub struct Encoded<T> {
     /// Whether version 0.1.0 cannot read it.
     pub has_marks: bool,
     pub decoded: T,
+    /// The places whose scalars read back differently.
+    pub changed: BTreeSet<String>,
 }
 
-/// An encoded value.
+/// An encoded value. It is copied for a [comparison](Self::read), unless it is owned.
 pub struct Document<'a> {
-    value: Item<'a>,
+    bytes: Cow<'a, [u8]>,
+    has_marks: bool,
     notes: Option<Notes>,
 }
 
-/// What only the writer's type knows about a value.
-#[derive(Serialize, Deserialize)]
+/// What only the writer knows about a value.
 struct Notes {
-    /// A reader that arrives at the same has understood everything.
+    /// That of the value which the writer has read back. A reader with the same has lost nothing.
     fingerprint: u64,
-    /// For each name, twice its distance from the one before, plus one if its field has the default.
-    names: Vec<usize>,
+    /// Where the [`names`] are.
+    names: Range<usize>,
+    /// Version 0.1.1 writes none, and ignores it.
+    writer: Option<Stamp>,
 }
 
-/// Encodes a command, unless it would decode to another value.
-pub fn encode_command<T: Serialize + DeserializeOwned>(value: &T) -> Result<Encoded<T>, String> {
-    annotate(value, Writer::default())
+/// Identifies a build in the data that it writes.
+pub type Stamp = [u8; 4];
+
+/// What a reader may lose, and how its places are named.
+#[derive(Clone, Copy)]
+pub struct Rules<'a> {
+    /// [`STATE`] or [`COMMAND`].
+    pub root: &'static str,
+    pub retired: &'a [&'a str],
+    /// The reader's build, whose own data is not compared.
+    pub stamp: Option<Stamp>,
 }
 
-/// Like [`encode_command`], and notes the fields that have their default, which a reader may lack.
-pub fn encode_state<T: Serialize + DeserializeOwned>(value: &T) -> Result<Encoded<T>, String> {
-    annotate(value, Writer::with_defaults(defaults::of(value)))
+pub const STATE: &str = "state";
+pub const COMMAND: &str = "command";
+
+/// Encodes a value, unless it would not decode, or lose structure.
+pub fn encode<T: Serialize + DeserializeOwned>(
+    value: &T,
+    root: &'static str,
+    stamp: Stamp,
+) -> Result<Encoded<T>, String> {
+    annotate(value, Writer::default(), root, stamp)
+}
+
+/// Like [`encode`], and notes the fields that have their default, which a reader may lack.
+pub fn encode_state<T: Serialize + DeserializeOwned>(
+    value: &T,
+    stamp: Stamp,
+) -> Result<Encoded<T>, String> {
+    annotate(value, Writer::with_defaults(defaults::of(value)), STATE, stamp)
 }
 
 /// Whether a value has a lock or an atomic, which its clones probably share.
@@ -62,18 +97,34 @@ pub fn is_shared(value: &impl Serialize) -> bool {
 fn annotate<T: Serialize + DeserializeOwned>(
     value: &T,
     writer: Writer,
+    root: &'static str,
+    stamp: Stamp,
 ) -> Result<Encoded<T>, String> {
-    let Writer { bytes, names, has_marks, .. } =
-        writer.write(value).map_err(|why| format!("it cannot be encoded: {why}"))?;
+    let Writer { mut bytes, names, has_marks, .. } =
+        writer.write_as(root, value).map_err(|why| format!("it cannot be encoded: {why}"))?;
+    bytes.shrink_to_fit();
     let decoded = decode(&bytes).map_err(|why| format!("it cannot be read back: {why}"))?;
-    let written = fingerprint::unordered(value)?;
-    if fingerprint::unordered(&decoded)? != written {
-        return Err("it reads back as another value: look for `skip_deserializing`, and for \
-            `untagged` variants that look alike"
-            .to_owned());
+    let (written, read) = (fingerprint::unordered(value)?, fingerprint::unordered(&decoded)?);
+    let head = append(Vec::new(), &(combine(read), names.count));
+    bytes.reserve_exact(head.len() + names.packed.len() + stamp.len());
+    [&head[..], &names.packed, &stamp].into_iter().for_each(|part| bytes.extend_from_slice(part));
+    drop(names);
+    let mut changed = BTreeSet::new();
+    if written != read {
+        let mut document = Document::parse(bytes)?;
+        let rules = Rules { root, retired: &[], stamp: None };
+        let findings = loss::find(&mut document, &decoded, read, rules)?;
+        (changed, bytes) = (findings.changed, document.bytes.into_owned());
+        let culprit = findings.loss.map(|loss| format!(", with the loss at `{}`", loss.place));
+        // Without a finding, the same bytes were taken for another variant.
+        if let Some(culprit) = culprit.or(changed.is_empty().then(String::new)) {
+            return Err(format!(
+                "it reads back as another value: look for `skip_deserializing`, and for \
+                 `untagged` variants that look alike{culprit}"
+            ));
+        }
     }
-    let bytes = append(bytes, &Notes::new(written, &names));
-    Ok(Encoded { bytes, shape: written.shape, has_marks, decoded })
+    Ok(Encoded { bytes, shape: written.shape, has_marks, decoded, changed })
 }
 
 /// Encodes a response. One with marks follows a copy without them, for clients of version 0.1.0.
@@ -104,11 +155,13 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
 }
 
 impl<'a> Document<'a> {
-    pub fn parse(bytes: &'a [u8]) -> Result<Self, String> {
-        let value = Item::first(bytes)?;
-        let rest = Some(&bytes[value.bytes.len()..]).filter(|rest| !rest.is_empty());
-        let notes = rest.map(postcard::from_bytes).transpose();
-        Ok(Self { value, notes: notes.map_err(|error| format!("its notes are damaged: {error}"))? })
+    pub fn parse(bytes: impl Into<Cow<'a, [u8]>>) -> Result<Self, String> {
+        let bytes = bytes.into();
+        let value = Item::first(&bytes)?;
+        let (length, has_marks) = (value.bytes.len(), value.has_marks);
+        let notes = (length < bytes.len()).then(|| Notes::parse(&bytes, length)).transpose();
+        let notes = notes.map_err(|error| format!("its notes are damaged: {error}"))?;
+        Ok(Self { bytes, has_marks, notes })
     }
 
     /// Whether version 0.1.0 wrote it.
@@ -118,64 +171,43 @@ impl<'a> Document<'a> {
 
     /// Whether version 0.1.0 cannot read it.
     pub const fn has_marks(&self) -> bool {
-        self.value.has_marks
+        self.has_marks
     }
 
-    /// Decodes the value, and ignores what its type has no place for.
-    pub fn decode<T: DeserializeOwned>(&self) -> Result<T, String> {
-        reader::read(self.value)
-    }
-
-    /// Decodes the value, and fails if any of it is lost, except for the `retired` fields.
-    pub fn understand<T: Serialize + DeserializeOwned>(
-        &self,
-        retired: &[&str],
-    ) -> Result<T, String> {
-        let value = self.decode()?;
-        self.loss(&value, retired, Scope::All)?.map_or(Ok(value), |loss| Err(loss.to_string()))
-    }
-
-    /// Finds what is missing from the value that this has decoded to.
-    pub fn loss<T: Serialize + DeserializeOwned>(
-        &self,
-        decoded: &T,
-        retired: &[&str],
-        scope: Scope,
-    ) -> Result<Option<Loss>, String> {
-        let fingerprint = fingerprint::unordered(decoded)?;
-        if self.notes.as_ref().is_some_and(|notes| notes.fingerprint == combine(fingerprint)) {
-            return Ok(None);
+    /// Decodes the value, and finds how that differs from what was written.
+    pub fn read<T: Serialize + DeserializeOwned>(
+        &mut self,
+        rules: Rules<'_>,
+    ) -> Result<(T, Findings), String> {
+        let decoded = decode(&self.bytes)?;
+        let notes = self.notes.as_ref();
+        if rules.stamp.is_some() && notes.and_then(|notes| notes.writer) == rules.stamp {
+            return Ok((decoded, Findings::default()));
         }
-        let again = Writer::default().write(decoded)?;
-        if self.is_earlier() && again.bytes == self.value.bytes {
-            return Ok(None);
+        let fingerprint = fingerprint::unordered(&decoded)?;
+        if notes.is_some_and(|notes| notes.fingerprint == combine(fingerprint)) {
+            return Ok((decoded, Findings::default()));
         }
-        let names = self.notes.as_ref().map(Notes::names).unwrap_or_default();
-        let written = Side { value: self.value, names: &names };
-        let kept = Side { value: Item::first(&again.bytes)?, names: &again.names };
-        let reads_alike = |bytes: &[u8]| {
-            decode::<T>(bytes).and_then(|it| fingerprint::unordered(&it)) == Ok(fingerprint)
-        };
-        Ok(Comparison::new(written, kept, retired, scope, &reads_alike).run().err())
+        let findings = loss::find(self, &decoded, fingerprint, rules)?;
+        Ok((decoded, findings))
+    }
+
+    fn names(&self) -> Cursor<'_> {
+        Cursor::new(self.notes.as_ref().map_or(&[], |notes| &self.bytes[notes.names.clone()]))
     }
 }
 
 impl Notes {
-    fn new(fingerprint: Fingerprint, names: &[Name]) -> Self {
-        let mut last = 0;
-        let pack = |name: &Name| {
-            2 * (name.at - std::mem::replace(&mut last, name.at)) + usize::from(name.is_default)
-        };
-        Self { fingerprint: combine(fingerprint), names: names.iter().map(pack).collect() }
-    }
-
-    fn names(&self) -> Vec<Name> {
-        let mut at = 0_usize;
-        let unpack = |packed: &usize| {
-            at = at.saturating_add(packed / 2);
-            Name { at, is_default: packed % 2 == 1 }
-        };
-        self.names.iter().map(unpack).collect()
+    /// Reads the notes that start at an offset.
+    fn parse(bytes: &[u8], at: usize) -> postcard::Result<Self> {
+        let ((fingerprint, count), mut rest) =
+            postcard::take_from_bytes::<(u64, usize)>(&bytes[at..])?;
+        let start = bytes.len() - rest.len();
+        for _ in 0..count {
+            (_, rest) = postcard::take_from_bytes::<usize>(rest)?;
+        }
+        let writer = (!rest.is_empty()).then(|| postcard::from_bytes(rest)).transpose()?;
+        Ok(Self { fingerprint, names: start..bytes.len() - rest.len(), writer })
     }
 }
 

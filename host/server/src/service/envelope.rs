@@ -4,8 +4,9 @@ use coracle::NodeId;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::ledger::{Build, Subject, Verdict};
-use super::{Service, encoding};
+use super::build::Build;
+use super::ledger::{Subject, Verdict};
+use super::{Service, encoding, warnings};
 use crate::failure::Failure;
 use crate::failure::reason::Opening;
 
@@ -73,9 +74,11 @@ pub fn wrap<S: Service, T>(
     command: &S::Command,
     send: impl FnOnce(&Envelope<'_>) -> T,
 ) -> Result<T, Failure> {
-    let encoded = encoding::encode_command(command).map_err(|why| {
+    let stamp = Build::of::<S>().stamp();
+    let encoded = encoding::encode(command, encoding::COMMAND, stamp).map_err(|why| {
         Failure::Refused(format!("{}, because {why}", Opening::CommandCannotBeSent))
     })?;
+    warnings::of_changes::<S>(&encoded.changed);
     let shape = encoded.shape.to_le_bytes();
     Ok(send(&Envelope::new(Content::Command { shape, bytes: &encoded.bytes })))
 }

@@ -48,6 +48,8 @@ struct Place<'w> {
     /// A hash of the names that lead here.
     path: u64,
     depth: u64,
+    /// The name of the value's type.
+    of: &'static str,
 }
 
 /// Hashes the parts of a value.
@@ -84,8 +86,8 @@ impl Walk {
         Self { is_ordered, features: BTreeSet::new(), last: 0, traits: None }
     }
 
-    fn take(&mut self, value: &impl Serialize) -> Result<Fingerprint, String> {
-        let digest = value.serialize(Place { walk: self, path: 0, depth: 0 });
+    fn take<T: Serialize>(&mut self, value: &T) -> Result<Fingerprint, String> {
+        let digest = value.serialize(Place { walk: self, path: 0, depth: 0, of: type_name::<T>() });
         let digest = digest.map_err(|error| error.to_string())?;
         Ok(Fingerprint { digest, shape: self.features.iter().copied().fold(0, mix) })
     }
@@ -131,7 +133,8 @@ impl<'w> Place<'w> {
 
 impl Parts<'_> {
     fn hash<T: Serialize + ?Sized>(&mut self, path: u64, value: &T) -> Result<u64, Error> {
-        value.serialize(Place { walk: self.place.walk, path, depth: self.place.depth + 1 })
+        let depth = self.place.depth + 1;
+        value.serialize(Place { walk: self.place.walk, path, depth, of: type_name::<T>() })
     }
 
     fn add(&mut self, part: u64) {
@@ -191,10 +194,15 @@ pub fn is_name<T: ?Sized>() -> bool {
 }
 
 /// serde writes sets as sequences, so only their type tells them apart.
-fn has_no_order<T>() -> bool {
-    let outer = type_name::<T>().split('<').next().unwrap_or_default();
+fn has_no_order(type_name: &str) -> bool {
+    let is_wrapper = |name: &&str| WRAPPERS.iter().any(|wrapper| name.ends_with(wrapper));
+    let outer = type_name.split('<').find(|name| !is_wrapper(name)).unwrap_or_default();
     outer.ends_with("HashSet") || outer.ends_with("BinaryHeap")
 }
+
+/// Types that serialize as their content does.
+const WRAPPERS: [&str; 8] =
+    ["::Arc", "::Rc", "::Box", "::Cow", "::Option", "::Mutex", "::RwLock", "::RefCell"];
 
 /// Defines methods that convert their argument and pass it to a wider one.
 macro_rules! widen {
@@ -289,7 +297,7 @@ impl<'w> Serializer for Place<'w> {
         _: &'static str,
         value: &T,
     ) -> Result<u64, Error> {
-        value.serialize(self)
+        value.serialize(Self { of: type_name::<T>(), ..self })
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
@@ -300,11 +308,11 @@ impl<'w> Serializer for Place<'w> {
         value: &T,
     ) -> Result<u64, Error> {
         let variant = self.enter((index, variant));
-        Ok(mix(variant, value.serialize(self)?))
+        Ok(mix(variant, value.serialize(Self { of: type_name::<T>(), ..self })?))
     }
 
     fn serialize_seq(self, _: Option<usize>) -> Result<Parts<'w>, Error> {
-        let is_ordered = self.walk.is_ordered;
+        let is_ordered = self.walk.is_ordered && !has_no_order(self.of);
         Ok(self.open(Kind::Sequence, None, is_ordered))
     }
 
@@ -313,7 +321,7 @@ impl<'w> Serializer for Place<'w> {
         I: IntoIterator,
         I::Item: Serialize,
     {
-        let is_ordered = self.walk.is_ordered && !has_no_order::<I>();
+        let is_ordered = self.walk.is_ordered && !has_no_order(type_name::<I>());
         let mut parts = self.open(Kind::Sequence, None, is_ordered);
         items.into_iter().try_for_each(|item| parts.element(&item))?;
         ser::SerializeSeq::end(parts)

@@ -1,16 +1,21 @@
 //! Asks the members with another build whether they understand a service's command, and logs refusals.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
 use std::net::SocketAddr;
+use std::rc::Rc;
+use std::task::Poll;
 
 use coracle::{Condition, Index, LongReadiness, NodeId, Part, RoleName, Term, Ticks, Timing};
 use log::{debug, warn};
 
+use super::build::Build;
+use super::samples::{self, CHECKS, PART_BYTES, Samples};
 use super::{Check, Content, Document, Envelope, Replica, Service, needs_marks};
 use crate::failure::Failure;
 use crate::failure::reason::Opening;
 use crate::guards::hash::hash_bytes;
-use crate::guards::probe::{Probe, Probed, Sampled, append};
+use crate::guards::probe::{FORMAT, Probe, Probed, Sampled, append};
 use crate::handle::pending::Pending;
 use crate::handle::request::{Ending, Request};
 use crate::handle::submission::{Kind, Submission};
@@ -26,21 +31,23 @@ struct ServiceGate {
     replayed_at: Option<Index>,
     /// The command that tells the cluster this member's build.
     announcement: Task<()>,
-    /// Finds members that have left version 0.1.0.
-    census: Task<Vec<NodeId>>,
+    /// Asks members for their formats, and has each with the build that was logged then.
+    census: Task<Vec<(NodeId, Version)>>,
+    versions: BTreeMap<NodeId, Version>,
     /// The term in which this member leads, and the last entry that may be a verdict.
     office: Option<(Term, Index)>,
     running: Vec<Running>,
     /// When the results of checks expire.
     expiries: VecDeque<(Ticks, u64)>,
-    /// The checksum of the command that the leader is sending, and its bytes so far.
-    sample: (u32, Vec<u8>),
+    samples: Samples,
 }
+
+type Version = (Option<Build>, u8);
 
 struct Running {
     id: u64,
-    /// A member collects the parts of one command at a time.
-    is_exclusive: bool,
+    /// The datagrams that it has in flight to each member.
+    parts: usize,
     /// Yields `None` if too few members have answered.
     task: Task<Option<Check>>,
 }
@@ -52,10 +59,11 @@ pub fn open<S: Service>(inquiries: Inquiries, timing: Timing) -> Box<dyn Gate<Re
         replayed_at: None,
         announcement: Task::NONE,
         census: Task::NONE,
+        versions: BTreeMap::new(),
         office: None,
         running: Vec::new(),
         expiries: VecDeque::new(),
-        sample: (0, Vec::new()),
+        samples: Samples::default(),
     })
 }
 
@@ -90,18 +98,26 @@ impl<S: Service> Gate<Replica<S>> for ServiceGate {
     }
 
     fn on_sample(&mut self, checksum: u32, length: usize, offset: usize, part: &[u8]) -> Sampled {
-        if self.sample.0 != checksum {
-            self.sample = (checksum, Vec::new());
-        }
-        let bytes = &mut self.sample.1;
-        if offset == bytes.len() && length <= SAMPLE_BYTES && offset + part.len() <= length {
-            bytes.extend_from_slice(part);
-        }
-        if bytes.len() != length {
+        let Some(bytes) = self.samples.add(checksum, length, offset, part) else {
             return Sampled::Incomplete;
-        }
-        Replica::<S>::understands(bytes)
-            .map_or_else(|why| Sampled::Fails(shorten(why)), |()| Sampled::Decodes)
+        };
+        Replica::<S>::understands(&bytes)
+            .map_or_else(|why| Sampled::Fails(shorten(why)), |_| Sampled::Decodes)
+    }
+
+    fn other_builds(&self, node: &HostNode<Replica<S>>) -> Vec<NodeId> {
+        let replica = node.machine();
+        let differs =
+            |id: &NodeId| replica.ledger().builds.get(id).is_some_and(|it| *it != replica.build());
+        replica.admission().others.iter().flatten().copied().filter(differs).collect()
+    }
+
+    fn has_earlier_member(&self, node: &HostNode<Replica<S>>) -> bool {
+        node.machine().admission().earlier(node.machine().ledger()).next().is_some()
+    }
+
+    fn doubt_digests(&self, node: &HostNode<Replica<S>>) {
+        node.machine().doubts_digests.set(true);
     }
 }
 
@@ -154,48 +170,94 @@ impl ServiceGate {
         Some(Action::Submit(Request::Submit(submission, Box::new(done))))
     }
 
-    /// Asks for versions while snapshots fail, since a full log takes no announcements.
+    /// Asks for the formats of other builds: a leader for its checks, and any member while its
+    /// snapshots fail, since a full log takes no announcements.
     fn take_census<S: Service>(&mut self, node: &HostNode<Replica<S>>, contacts: &Contacts) {
         let (replica, mut admission) = (node.machine(), node.machine().admission());
-        let earlier: Vec<_> = admission.earlier(replica.ledger()).collect();
-        let is_needed = !earlier.is_empty() && replica.faults().snapshot.get().is_some();
-        if is_needed && !self.census.is_running() {
-            let members = contacts.others(node, |it| earlier.contains(&it.member.id));
-            let inquiries = self.inquiries.clone();
-            self.census = Task::new(async move {
-                let mut upgraded = Vec::new();
-                for (id, at) in members {
-                    let format = inquiries.probe::<u8>(&[at], Probe::Format, BRIEFLY).await;
-                    upgraded.extend(matches!(format, Probed::Answer(2..)).then_some(id));
-                }
-                inquiries.sleep(BRIEFLY).await;
-                upgraded
-            });
+        for (id, version @ (_, format)) in self.census.poll().into_iter().flatten() {
+            self.versions.insert(id, version);
+            if format >= 2 && admission.earlier(replica.ledger()).any(|earlier| earlier == id) {
+                admission.upgraded.insert(id);
+            }
         }
-        admission.upgraded.extend(self.census.poll().into_iter().flatten());
+        let (builds, is_failing) =
+            (&replica.ledger().builds, replica.faults().snapshot.get().is_some());
+        if self.census.is_running() || self.office.is_none() && !is_failing {
+            return;
+        }
+        let is_open = |member: &coracle::Member| {
+            let id = member.member.id;
+            let is_other = builds.get(&id).is_some_and(|build| *build != replica.build());
+            is_other && self.format_of(id, replica).is_none()
+                || is_failing && admission.earlier(replica.ledger()).any(|earlier| earlier == id)
+        };
+        let members = contacts.others(node, is_open);
+        if members.is_empty() {
+            return;
+        }
+        let inquiries = self.inquiries.clone();
+        let ask = |(id, at): (NodeId, SocketAddr)| {
+            (id, builds.get(&id).copied(), inquiries.probe::<u8>(&[at], Probe::Format, BRIEFLY))
+        };
+        let asked: Vec<_> = members.into_iter().map(ask).collect();
+        self.census = Task::new(async move {
+            let mut versions = Vec::new();
+            for (id, build, answer) in asked {
+                match answer.await {
+                    Probed::Answer(format) => versions.push((id, (build, format))),
+                    Probed::Unsupported => versions.push((id, (build, 1))),
+                    Probed::Silent => {}
+                }
+            }
+            inquiries.sleep(if is_failing { BRIEFLY } else { PAUSE }).await;
+            versions
+        });
+    }
+
+    /// The format of a member, if it has told that since it announced its build.
+    fn format_of<S: Service>(&self, id: NodeId, replica: &Replica<S>) -> Option<u8> {
+        let build = replica.ledger().builds.get(&id).copied();
+        if build == Some(replica.build()) {
+            return Some(FORMAT);
+        }
+        self.versions.get(&id).filter(|(told_by, _)| *told_by == build).map(|(_, format)| *format)
     }
 
     fn start_checks<S: Service>(&mut self, node: &HostNode<Replica<S>>, contacts: &Contacts) {
+        let replica = node.machine();
+        if replica.admission().wanted.is_empty() {
+            return;
+        }
+        // Versions up to 0.1.1 collect the parts of one command at a time.
+        let is_current =
+            |(id, _): &(NodeId, SocketAddr)| self.format_of(*id, replica) >= Some(FORMAT);
+        let collects_many = contacts.others(node, |it| !it.is_witness() && !self.is_down(node, it));
+        let collects_many = collects_many.iter().all(is_current);
+        let parts_of = |command: &[u8]| match command.len() > PART_BYTES && !collects_many {
+            true => CHECKS,
+            false => samples::in_flight(command),
+        };
         loop {
-            let fits = |(_, command): &mut (u64, Vec<u8>)| match command.len() > PART_BYTES {
-                true => self.running.is_empty(),
-                false => {
-                    self.running.len() < CHECKS && !self.running.iter().any(|it| it.is_exclusive)
-                }
-            };
-            let wanted = node.machine().admission().wanted.pop_front_if(fits);
+            let free = CHECKS - self.running.iter().map(|it| it.parts).sum::<usize>();
+            let fits = |(_, command): &mut (u64, Vec<u8>)| parts_of(command) <= free;
+            let wanted = replica.admission().wanted.pop_front_if(fits);
             let Some((id, command)) = wanted else { return };
-            let is_exclusive = command.len() > PART_BYTES;
+            let parts = parts_of(&command);
             let (survey, inquiries) =
                 (self.survey(node, contacts, &command), self.inquiries.clone());
             let task = Task::new(async move {
                 match survey {
-                    Ok(survey) => survey.run(&inquiries, &command).await,
+                    Ok(survey) => survey.run(&inquiries, command.into()).await,
                     Err(why) => Some(Check::Refused(why)),
                 }
             });
-            self.running.push(Running { id, is_exclusive, task });
+            self.running.push(Running { id, parts, task });
         }
+    }
+
+    fn is_down<S: Service>(&self, node: &HostNode<Replica<S>>, member: &coracle::Member) -> bool {
+        let peer = node.raft().peers().find(|it| it.member == member.member);
+        peer.and_then(|it| it.progress).is_none_or(|it| it.silent_for >= self.down_after)
     }
 
     /// Decides whom to ask about a command, unless the leader can refuse it alone.
@@ -207,7 +269,8 @@ impl ServiceGate {
     ) -> Result<Survey, String> {
         let (raft, replica) = (node.raft(), node.machine());
         let (own, ledger) = (raft.member().id, replica.ledger());
-        Replica::<S>::understands(command).map_err(|why| unknown_to(own, &shorten(why)))?;
+        let changed =
+            Replica::<S>::understands(command).map_err(|why| unknown_to(own, &shorten(why)))?;
         let has_marks = Document::parse(command)?.has_marks();
         if let Some(id) = replica.admission().earlier(ledger).find(|id| has_marks && *id != own) {
             return Err(unknown_to(id, &needs_marks(id)));
@@ -217,11 +280,15 @@ impl ServiceGate {
             let id = it.member.id;
             !it.is_witness() && id != own && ledger.builds.get(&id) != Some(&replica.build())
         };
-        let is_down = |member: &coracle::Member| {
-            let progress =
-                raft.peers().find(|it| it.member == member.member).and_then(|it| it.progress);
-            progress.is_none_or(|it| it.silent_for >= self.down_after)
+        let is_down = |member: &coracle::Member| self.is_down(node, member);
+        // Version 0.1.1 stops at a scalar that changes. One that runs says so itself.
+        let is_strict = |it: &&coracle::Member| {
+            differs(it) && is_down(it) && self.format_of(it.member.id, replica) == Some(2)
         };
+        if let Some((place, strict)) = changed.zip(members.iter().find(is_strict)) {
+            let why = shorten(format!("a value in `{place}` would change"));
+            return Err(unknown_to(strict.member.id, &why));
+        }
         let has_majority = [Part::is_in_new_half, Part::is_in_old_half].into_iter().all(|half| {
             let voters = members.iter().filter(|it| half(it.part));
             let skipped = voters.clone().filter(|it| differs(it) && is_down(it)).count();
@@ -285,13 +352,20 @@ struct Survey {
 }
 
 impl Survey {
-    async fn run(self, inquiries: &Inquiries, command: &[u8]) -> Option<Check> {
+    async fn run(self, inquiries: &Inquiries, command: Rc<[u8]>) -> Option<Check> {
+        let ask = |(id, address)| {
+            let (inquiries, command) = (inquiries.clone(), Rc::clone(&command));
+            Task::new(async move { (id, samples::ask(&inquiries, address, &command).await) })
+        };
+        let mut tasks: Vec<_> = self.asked.into_iter().map(ask).collect();
         let mut is_complete = self.is_enough;
-        for (id, address) in self.asked {
-            match ask(inquiries, address, command).await {
-                Some(Ok(())) => {}
-                Some(Err(why)) => return Some(Check::Refused(unknown_to(id, &why))),
-                None => is_complete = false,
+        while tasks.iter().any(Task::is_running) {
+            let mut next =
+                || tasks.iter_mut().find_map(Task::poll).map_or(Poll::Pending, Poll::Ready);
+            match poll_fn(|_| next()).await {
+                (_, Some(Ok(()))) => {}
+                (id, Some(Err(why))) => return Some(Check::Refused(unknown_to(id, &why))),
+                (_, None) => is_complete = false,
             }
         }
         if !is_complete {
@@ -299,26 +373,6 @@ impl Survey {
         }
         is_complete.then_some(Check::Understood)
     }
-}
-
-/// Sends a member the command, one datagram at a time. `None` if it does not answer.
-async fn ask(
-    inquiries: &Inquiries,
-    address: SocketAddr,
-    command: &[u8],
-) -> Option<Result<(), String>> {
-    let (checksum, length) = (crc32fast::hash(command), command.len());
-    for (offset, part) in (0..).step_by(PART_BYTES).zip(command.chunks(PART_BYTES)) {
-        let probe = Probe::Sample { checksum, length, offset, part };
-        match inquiries.probe(&[address], probe, BRIEFLY).await {
-            Probed::Answer(Sampled::Incomplete) => {}
-            Probed::Answer(Sampled::Decodes) => return Some(Ok(())),
-            Probed::Answer(Sampled::Fails(why)) => return Some(Err(why)),
-            Probed::Unsupported => return Some(Err("it does not run a `Service`".to_owned())),
-            Probed::Silent => return None,
-        }
-    }
-    None
 }
 
 fn unknown_to(id: NodeId, why: &str) -> String {
@@ -335,8 +389,4 @@ fn shorten(mut why: String) -> String {
 const RESULT_LIFE: Ticks = Ticks(2_000_000);
 /// The wait before an incomplete check is repeated.
 const PAUSE: Ticks = Ticks(20_000);
-/// The checks that run at once.
-const CHECKS: usize = 64;
-const PART_BYTES: usize = 1000;
-const SAMPLE_BYTES: usize = 64 << 20;
 const REASON_BYTES: usize = 300;

@@ -2,24 +2,17 @@
 
 use std::fmt;
 use std::io;
-use std::net::SocketAddr;
-use std::thread;
 
-use coracle::{Change, LogSize, NodeId, RoleName, Sizes, Status};
+use coracle::Status;
 
 use super::envelope::wrap;
 use super::leadership::{Leadership, Views};
 use super::{Replica, Service};
-use crate::address::{any_address, encode, from_here, place, server};
 use crate::failure::Failure;
 use crate::guards::fault::caught;
-use crate::guards::name::Called;
 use crate::handle::pending::Pending;
 use crate::handle::view::View;
 use crate::handle::{End, Handle};
-use crate::keys::keyring::Keyring;
-use crate::limits::DATAGRAM_BYTES;
-use crate::session::Session;
 
 /// A running member of a [`Service`]. Its clones are the same member, which ends with the last one.
 ///
@@ -29,17 +22,11 @@ use crate::session::Session;
 pub struct ServiceHandle<S: Service> {
     handle: Handle<Replica<S>>,
     views: Views,
-    own: SocketAddr,
-    keys: Option<Keyring>,
 }
 
 impl<S: Service> ServiceHandle<S> {
-    pub(super) fn new(
-        handle: Handle<Replica<S>>,
-        listen: SocketAddr,
-        keys: Option<Keyring>,
-    ) -> Self {
-        Self { views: Views::of(&handle), handle, own: from_here(listen), keys }
+    pub(super) fn new(handle: Handle<Replica<S>>) -> Self {
+        Self { views: Views::of(&handle), handle }
     }
 
     /// Applies a command once on every member, and returns the response. It works on any member, and
@@ -109,13 +96,14 @@ impl<S: Service> ServiceHandle<S> {
         self.views.until(move |view| Some(view.leader.map(|id| id.0)).filter(|it| *it != known))
     }
 
-    /// Waits until this member leads. This has no time limit.
+    /// Waits until this member leads, and has applied all commands of earlier leaders. This has no
+    /// time limit.
     pub fn leadership(&self) -> Pending<Leadership> {
         self.views.leadership()
     }
 
-    /// Runs a task only while this member leads. It is dropped when the leadership ends, and started
-    /// again with the next one. Returns its result if it finishes.
+    /// Runs a task only during this member's [leadership](Self::leadership). It is dropped when that
+    /// ends, and started again with the next one. Returns its result if it finishes.
     ///
     /// A leader that is cut off notices only after an election timeout, so two tasks can overlap. Let
     /// a command decide whatever must happen only once.
@@ -136,89 +124,32 @@ impl<S: Service> ServiceHandle<S> {
 
     /// Hands the leadership to this member, or to the most up-to-date one, and returns the new leader.
     pub fn transfer(&self, to: Option<u32>) -> Pending<u32> {
-        self.operate(move |session| session.transfer(to.map(NodeId)).map(|id| id.0))
+        self.handle.transfer(to)
     }
 
     /// Adds the node at this address, which [waits to be added](super::Builder::wait_to_be_added). A
     /// voter gets its vote once it has caught up.
     pub fn add_member(&self, address: impl Into<String>, is_voter: bool) -> Pending<()> {
-        let address = address.into();
-        self.operate(move |session| {
-            let address = any_address(&address).map_err(refused)?;
-            let mut newcomer = session.with_servers(&[server(address)]).map_err(refused)?;
-            let status = newcomer.status_of_any().map_err(Failure::without_effect)?;
-            let id = status.member.id;
-            if status.role != RoleName::Blank {
-                return Err(refused(format!(
-                    "node {id} at {address} belongs to a cluster already"
-                )));
-            }
-            let list = session.members()?;
-            list.check_place(id, address).map_err(Failure::Refused)?;
-            let sizes = if status.witness.is_some_and(|it| it.is_witness) {
-                session.check_knows_witnesses(&list)?;
-                Sizes::witness(DATAGRAM_BYTES)
-            } else {
-                if let Some(name) = newcomer.ask_name().filter(|it| it.as_deref() != Some(S::NAME))
-                {
-                    let (theirs, ours) = (Called(name.as_deref()), Called(Some(S::NAME)));
-                    return Err(refused(format!(
-                        "node {id} runs {theirs}, and this cluster {ours}"
-                    )));
-                }
-                let (bytes, entries) = (status.log_capacity, status.limits.log_entries.bound);
-                Sizes {
-                    datagram: DATAGRAM_BYTES,
-                    log: LogSize::new(bytes as usize, entries as usize),
-                }
-            };
-            let (member, address) = (status.member, encode(address));
-            session.change_members(Change::Add { member, sizes, address, is_voter }).map(drop)
-        })
+        self.handle.add_member(address, is_voter)
     }
 
     /// Removes a member, which then ends.
     pub fn remove_member(&self, id: u32) -> Pending<()> {
-        self.change_members(Change::Remove(NodeId(id)))
+        self.handle.remove_member(id)
     }
 
     /// Gives a member a vote, or takes it away.
     pub fn set_voter(&self, id: u32, is_voter: bool) -> Pending<()> {
-        let change = if is_voter { Change::Promote } else { Change::Demote };
-        self.change_members(change(NodeId(id)))
+        self.handle.set_voter(id, is_voter)
     }
 
-    fn change_members(&self, change: Change) -> Pending<()> {
-        self.operate(move |session| session.change_members(change).map(drop))
-    }
-
-    /// Runs an operator's request as `coracle member` would, on a thread of its own.
-    fn operate<T: Send + 'static>(
-        &self,
-        request: impl FnOnce(&mut Session) -> Result<T, Failure> + Send + 'static,
-    ) -> Pending<T> {
-        let (promise, pending) = self.handle.pending(Failure::Unknown);
-        let (view, own, keys) = (self.view(), self.own, self.keys.clone());
-        let operate = move || {
-            let view = view.wait()?;
-            let others = view.members.iter().filter(|it| it.member.id != view.member.id);
-            let mut servers = vec![server(own)];
-            for address in others.filter_map(|it| place(&it.address)) {
-                if servers.iter().all(|it| it.address != address) {
-                    servers.push(server(address));
-                }
-            }
-            let session = match &keys {
-                Some(keys) => Session::sealed(&servers, keys),
-                None => Session::new(&servers),
-            };
-            request(&mut session.map_err(refused)?.named(S::NAME))
-        };
-        let thread = thread::Builder::new().name("operator".to_owned());
-        match thread.spawn(move || promise.keep(operate())) {
-            Ok(_) => pending,
-            Err(error) => Pending::ready(Err(refused(error))),
-        }
+    /// Has every member take a snapshot, and drop all commands that finished before this call. No
+    /// restart and no new member applies them again, so their code can be removed.
+    ///
+    /// It waits for as long as snapshots are being written. It fails with [`Failure::Unknown`] if a
+    /// member is down or cannot take one, and may then be repeated.
+    pub fn compact(&self) -> Pending<()> {
+        self.handle.compact()
     }
 
     /// Ends the member, and blocks until its port and its directory are free. A leader first hands
@@ -254,8 +185,4 @@ impl<S: Service> fmt::Debug for ServiceHandle<S> {
 
 fn panicked(why: String) -> Failure {
     Failure::Refused(format!("the read has panicked: {why}"))
-}
-
-fn refused(why: impl fmt::Display) -> Failure {
-    Failure::Refused(why.to_string())
 }

@@ -122,7 +122,7 @@ impl Views {
     pub fn leadership(&self) -> Pending<Leadership> {
         let views = self.clone();
         self.until(move |view| {
-            view.leads().then(|| Leadership { views: views.clone(), term: view.term })
+            view.is_established.then(|| Leadership { views: views.clone(), term: view.term })
         })
     }
 

@@ -1,17 +1,12 @@
 //! What a service's cluster has agreed on about its members and commands.
 
-use std::any::type_name;
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::hash::{BuildHasher, RandomState};
-use std::io::{self, Read};
-use std::sync::LazyLock;
 
 use coracle::NodeId;
-use log::warn;
 use serde::{Deserialize, Serialize};
 
-use crate::guards::hash::{hash_bytes, mix};
+use super::build::Build;
+use crate::guards::hash::hash_bytes;
 
 /// Members of version 0.1.0 keep it too, and must arrive at the same.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -26,10 +21,6 @@ pub struct Ledger {
 }
 
 pub type Refusals = BTreeMap<u64, String>;
-
-/// Identifies a program. Members with the same build understand the same commands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Build(pub u64);
 
 /// The commands that a verdict is about.
 #[derive(Clone, Copy)]
@@ -98,39 +89,7 @@ impl Ledger {
     }
 }
 
-impl Build {
-    pub fn of<S>() -> Self {
-        let hash = mix(*EXECUTABLE, hash_bytes(type_name::<S>().as_bytes()));
-        Self(VERSION_MARK << HASH_BITS | hash >> (64 - HASH_BITS))
-    }
-
-    /// Whether it has version 0.1.0, whose builds are hashes of 64 bits.
-    pub const fn is_earlier(self) -> bool {
-        self.0 >> HASH_BITS != VERSION_MARK
-    }
-}
-
-/// A hash of the running executable. If that cannot be read, this process is a build of its own.
-static EXECUTABLE: LazyLock<u64> = LazyLock::new(|| {
-    hash_executable().unwrap_or_else(|error| {
-        warn!("the executable cannot be read, so this member is asked about each command: {error}");
-        RandomState::new().hash_one(0)
-    })
-});
-
-/// The start of the file has the build id, and tables that depend on all code.
-fn hash_executable() -> io::Result<u64> {
-    // The link still leads to our file after an upgrade has replaced it.
-    let file = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
-    let (length, mut start) = (file.metadata()?.len(), Vec::new());
-    file.take(EXECUTABLE_BYTES).read_to_end(&mut start)?;
-    Ok(mix(length, crc32fast::hash(&start).into()))
-}
-
 const KNOWN_SHAPES: usize = 1024;
 const EXAMPLE_BYTES: usize = 1024;
 /// The refusals of each kind that are kept.
 const REFUSALS: usize = 256;
-const VERSION_MARK: u64 = 0xc07a_c1e2;
-const HASH_BITS: u32 = 32;
-const EXECUTABLE_BYTES: u64 = 4 << 20;

@@ -1,7 +1,7 @@
 //! A service as a state machine.
 
-use std::cell::{RefCell, RefMut};
-use std::collections::BTreeSet;
+use std::borrow::Cow;
+use std::cell::{Cell, RefCell, RefMut};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,13 +12,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::admission::Admission;
-use super::encoding::{self, Document, Scope};
+use super::build::Build;
+use super::encoding::{self, COMMAND, Document, Findings, Lost, Rules, STATE};
 use super::envelope::{Content, Envelope, Reply};
-use super::ledger::{Build, Ledger, Subject};
-use super::{Service, fingerprint};
+use super::ledger::{Ledger, Subject};
+use super::{Service, fingerprint, warnings};
 use crate::guards::digest::Frozen;
 use crate::guards::fault::Fault;
-use crate::guards::probe::{Digest, append};
+use crate::guards::probe::{Digest, Restored, append};
 use crate::snapshot;
 
 /// The [`StateMachine`] that runs a [`Service`]. Only programs that drive a member themselves need it.
@@ -29,8 +30,8 @@ pub struct Replica<S> {
     build: Build,
     admission: RefCell<Admission>,
     faults: Faults,
-    /// What has been logged about data of version 0.1.0.
-    warnings: BTreeSet<String>,
+    /// Whether digests include the state after a restart.
+    pub(super) doubts_digests: Cell<bool>,
     /// Its only use is to stop the node.
     era: Era,
 }
@@ -66,6 +67,7 @@ impl<S: Service> Replica<S> {
     pub fn new(initial: S) -> Self {
         let faults = Faults::default();
         faults.finds_shared(&initial);
+        warnings::of_bare_names::<S>();
         Self::with_faults(initial, faults)
     }
 
@@ -76,7 +78,7 @@ impl<S: Service> Replica<S> {
             build: Build::of::<S>(),
             admission: RefCell::default(),
             faults,
-            warnings: BTreeSet::new(),
+            doubts_digests: Cell::new(false),
             era: Era::new(1, Ticks(1000)),
         }
     }
@@ -102,16 +104,32 @@ impl<S: Service> Replica<S> {
         self.admission.borrow_mut()
     }
 
-    /// Fails unless this build understands all of a command.
-    pub(crate) fn understands(bytes: &[u8]) -> Result<(), String> {
-        Document::parse(bytes)?.understand::<S::Command>(S::RETIRED_FIELDS).map(drop)
+    /// Fails if this build would lose some of a command's structure. Returns a place whose scalars
+    /// it reads differently, if there is one.
+    pub(crate) fn understands(bytes: &[u8]) -> Result<Option<String>, String> {
+        let (_, findings) = Document::parse(bytes)?.read::<S::Command>(Self::rules(COMMAND))?;
+        let Findings { loss, mut changed, .. } = findings;
+        loss.map_or(Ok(changed.pop_first()), |loss| Err(loss.to_string()))
+    }
+
+    fn rules(root: &'static str) -> Rules<'static> {
+        Rules { root, retired: S::RETIRED_FIELDS, stamp: Some(Build::of::<S>().stamp()) }
     }
 
     pub(super) fn freeze(&self) -> Frozen {
-        let (state, build) = (self.state.clone(), self.build.0);
+        let (state, build, is_in_doubt) =
+            (self.state.clone(), self.build, self.doubts_digests.get());
         let take = move || {
             let (shape, outline) = fingerprint::outline(&state).ok()?;
-            Some(Digest { value: state.digest(), build, shape, outline: Some(outline) })
+            let value = state.digest();
+            let restored = match is_in_doubt {
+                true => {
+                    Restored::Taken(super::convert::<S>(&state).map_or(value, |it| it.digest()))
+                }
+                false => Restored::NotTaken,
+            };
+            let (outline, restored) = (Some(outline), Some(restored));
+            Some(Digest { value, build: build.0, shape, outline, restored })
         };
         if !self.faults.is_shared() {
             return Box::new(take);
@@ -124,7 +142,7 @@ impl<S: Service> Replica<S> {
         if let Some((_, why)) = self.ledger.refusal_of(shape, bytes) {
             return Ok(Reply::Refused(why.to_owned()));
         }
-        let command = self.read("a command", bytes, || true).map_err(|why| {
+        let command = Self::read(COMMAND, bytes.into(), || true).map_err(|why| {
             format!("this build does not know a committed command: {why}; {UPGRADE}")
         })?;
         self.ledger.on_applied(shape, bytes);
@@ -132,35 +150,30 @@ impl<S: Service> Replica<S> {
         Ok(encoding::encode_response(&response).map_or_else(Reply::Unencodable, Reply::Applied))
     }
 
-    /// Decodes a command or a state, unless some of it would be lost.
+    /// Decodes a command or a state, unless some of its structure would be lost.
     ///
     /// What version 0.1.0 wrote is read as that version would, which at most insists on all fields.
     fn read<T: Serialize + DeserializeOwned>(
-        &mut self,
-        what: &str,
-        bytes: &[u8],
+        root: &'static str,
+        bytes: Cow<'_, [u8]>,
         needs_all_fields: impl FnOnce() -> bool,
     ) -> Result<T, String> {
-        let document = Document::parse(bytes)?;
-        let value = document.decode()?;
-        let loss = |scope| document.loss(&value, S::RETIRED_FIELDS, scope);
-        let Some(lost) = loss(Scope::All)? else { return Ok(value) };
-        if !document.is_earlier() {
-            return Err(lost.to_string());
+        let mut document = Document::parse(bytes)?;
+        let (value, findings) = document.read(Self::rules(root))?;
+        if let Some(loss) = &findings.loss {
+            if !document.is_earlier() || loss.kind == Lost::Field && needs_all_fields() {
+                return Err(loss.with_place());
+            }
+            let what = if root == STATE { "a snapshot" } else { "a command" };
+            warnings::warn::<S>(&format!(
+                "drops data from {what} that coracle 0.1.0 wrote: {loss}"
+            ));
         }
-        if needs_all_fields()
-            && let Some(unknown) = loss(Scope::UnknownFields)?
-        {
-            return Err(unknown.to_string());
-        }
-        let warning = format!("drops data from {what} that coracle 0.1.0 wrote: {lost}");
-        if self.warnings.len() < WARNINGS && self.warnings.insert(warning.clone()) {
-            warn!("the service {:?} {warning}", S::NAME);
-        }
+        warnings::of_findings::<S>(&findings);
         Ok(value)
     }
 
-    fn read_snapshot(&mut self, source: &mut impl Source) -> Result<(Ledger, S), String> {
+    fn read_snapshot(source: &mut impl Source) -> Result<(Ledger, S), String> {
         let foreign = |BadSnapshot| "the snapshot is not that of a service".to_owned();
         let mut format = [0; FIRST_FORMAT.len()];
         source.read(&mut format).map_err(foreign)?;
@@ -175,13 +188,11 @@ impl<S: Service> Replica<S> {
         let bytes = snapshot::read_bytes(source).map_err(foreign)?;
         // Newer commands may have filled a field that this build lacks.
         let is_unknown = |example: &[u8]| {
-            let loss = Document::parse(example).and_then(|it| {
-                it.loss::<S::Command>(&it.decode()?, S::RETIRED_FIELDS, Scope::UnknownFields)
-            });
-            loss != Ok(None)
+            let read = Document::parse(example)
+                .and_then(|mut it| it.read::<S::Command>(Self::rules(COMMAND)));
+            read.map_or(true, |(_, it)| it.loss.is_some_and(|loss| loss.kind == Lost::Field))
         };
-        let state = self
-            .read("a snapshot", &bytes, || ledger.examples().any(is_unknown))
+        let state = Self::read(STATE, bytes.into(), || ledger.examples().any(is_unknown))
             .map_err(|why| format!("this build cannot read the snapshot: {why}; {REMEDY}"))?;
         Ok((ledger, state))
     }
@@ -246,7 +257,7 @@ impl<S: Service> StateMachine for Replica<S> {
     }
 
     fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot> {
-        (self.ledger, self.state) = self.read_snapshot(source).map_err(|why| {
+        (self.ledger, self.state) = Self::read_snapshot(source).map_err(|why| {
             self.fail(why);
             BadSnapshot
         })?;
@@ -290,7 +301,8 @@ fn encode_snapshot<S: Service>(
     ledger: &Ledger,
     earlier: Option<NodeId>,
 ) -> Result<[Vec<u8>; 2], String> {
-    let encoded = encoding::encode_state(state)?;
+    let encoded = encoding::encode_state(state, Build::of::<S>().stamp())?;
+    warnings::of_changes::<S>(&encoded.changed);
     if let Some(id) = earlier.filter(|_| encoded.has_marks) {
         return Err(needs_marks(id));
     }
@@ -328,10 +340,8 @@ const SECOND_FORMAT: &[u8; 8] = b"service\x02";
 const SHARED: &str = "it has a `Mutex`, an `RwLock` or an atomic, which its clones may share";
 const UPGRADE: &str = "the data is intact, so start the newer version again";
 const REMEDY: &str = "run the version that wrote it. A renamed field needs \
-    `#[serde(rename = \"OLD\")]`. To discard a field's data on purpose, list it in \
+    `#[serde(rename = \"OLD\")]`. To discard a field's data on purpose, list its place in \
     `Service::RETIRED_FIELDS`";
-/// Further losses in data of version 0.1.0 are not logged.
-const WARNINGS: usize = 64;
 
 #[cfg(test)]
 mod tests;

@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use coracle::NodeId;
+
 use super::Session;
 use crate::failure::Failure;
+use crate::guards::probe::{Probe, Probed};
 use crate::inquiry::Listed;
 use crate::report::{Listing, Report};
 
@@ -33,7 +36,20 @@ impl Session {
                 report.status.limits.members.used = report.status.members.into();
             }
         }
+        // A service has one level. This spares the store's nodes a request.
+        if status.members > 1 && status.upgrade.is_some_and(|it| it.known == 1) {
+            report.other_builds = place.map_or_else(Vec::new, |it| self.other_builds(it));
+        }
         Ok(report)
+    }
+
+    /// Asks one server. Earlier versions do not tell.
+    fn other_builds(&self, place: usize) -> Vec<NodeId> {
+        let at = Vec::from_iter(self.servers().get(place).map(|server| server.address));
+        let answer = self.inquire_aside(STORING_LIMIT, async |it, limit| {
+            it.probe(&at, Probe::Builds, limit).await
+        });
+        if let Some(Probed::Answer(others)) = answer { others } else { Vec::new() }
     }
 
     /// Fetches the member list and each member's status, waiting half a second for those, or

@@ -59,6 +59,10 @@ impl HostStorage {
         parts: (M, R, S),
     ) -> Result<Raft<M, R, S, N>, RaftError> {
         match self {
+            Self::Disk(timed) if timed.overflow.needs_replay => {
+                let snapshot = recovered.snapshot.clone();
+                Recovered { snapshot, run: Vec::new(), ..*recovered }.raft(options, others, parts)
+            }
             Self::Disk(timed) => timed.disk.raft(recovered, options, others, parts),
             Self::Memory(_) | Self::Background(_) | Self::Witness(_) => {
                 recovered.raft(options, others, parts)

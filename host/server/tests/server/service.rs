@@ -2,10 +2,12 @@
 
 mod callbacks;
 mod causes;
+mod compaction;
 mod divergence;
 mod earlier;
 mod handles;
 mod leadership;
+mod mixed;
 mod names;
 mod slow;
 mod snapshots;

@@ -24,12 +24,14 @@ pub struct Comparison<M> {
     inquiries: Inquiries,
     /// This member's latest digest. An idle member never takes another.
     own: Option<Own>,
-    /// The leader's round, which tells whose state differs.
-    round: Task<Vec<(NodeId, bool)>>,
+    /// The leader's round, which yields its own digest beside each other member's.
+    round: Task<Vec<(NodeId, Digest, Digest)>>,
     round_at: Ticks,
     /// When the round began, until the leader's own digest is ready.
     began: Option<Ticks>,
     diverged_from: Option<NodeId>,
+    /// Whether further digests must include the state after a restart.
+    is_in_doubt: bool,
 }
 
 type Position = (Epoch, Index);
@@ -53,11 +55,24 @@ impl<M: StateMachine> Comparison<M> {
             round_at,
             began: None,
             diverged_from: None,
+            is_in_doubt: false,
         }
     }
 
     pub const fn diverged_from(&self) -> Option<NodeId> {
         self.diverged_from
+    }
+
+    pub const fn is_in_doubt(&self) -> bool {
+        self.is_in_doubt
+    }
+
+    /// Whether the states differ. If only a closer look can tell, the next round takes that.
+    fn judge(&mut self, ours: Digest, theirs: Digest) -> Option<bool> {
+        if ours.is_in_doubt(theirs) {
+            (self.is_in_doubt, self.own, self.round_at) = (true, None, Ticks(0));
+        }
+        ours.differs_from(theirs)
     }
 
     /// Captures the state if it is at the index that was asked for. Call it after each command.
@@ -118,7 +133,7 @@ impl<M: StateMachine> Comparison<M> {
         let Some(digest) = own.and_then(|own| own.digest.get().copied()) else {
             return Progress::Pending;
         };
-        let differs = digest.zip(leader).and_then(|(ours, theirs)| ours.differs_from(theirs));
+        let differs = digest.zip(leader).and_then(|(ours, theirs)| self.judge(ours, theirs));
         if let Some((differs, leader)) = differs.zip(raft.leader()) {
             self.report(node, differs.then_some(leader));
         }
@@ -155,7 +170,9 @@ impl<M: StateMachine> Comparison<M> {
         if let Some(began) = self.began.take_if(|_| is_ready) {
             self.round_at = self.round_at.max(now.plus(now.since(began).times(REST)));
         }
-        let compared = self.round.poll().unwrap_or_default();
+        let digests = self.round.poll().unwrap_or_default();
+        let judge = |(id, ours, theirs)| Some((id, self.judge(ours, theirs)?));
+        let compared: Vec<_> = digests.into_iter().filter_map(judge).collect();
         // A member that was not compared keeps its alarm.
         let is_open = |id: &NodeId| {
             raft.configuration().members.iter().any(|it| it.member.id == *id)
@@ -184,7 +201,7 @@ async fn compare(
     mut open: Vec<(NodeId, SocketAddr)>,
     (epoch, index): Position,
     own: Arc<OnceLock<Option<Digest>>>,
-) -> Vec<(NodeId, bool)> {
+) -> Vec<(NodeId, Digest, Digest)> {
     let (deadline, mut pause, mut compared) =
         (inquiries.now().plus(LIMIT), FIRST_PAUSE, Vec::new());
     while !open.is_empty() && own.get() != Some(&None) && inquiries.now() < deadline {
@@ -195,7 +212,7 @@ async fn compare(
         for (id, at, answer) in open.drain(..).map(ask).collect::<Vec<_>>() {
             match (answer.await, leader) {
                 (Probed::Answer(Progress::Done(theirs)), Some(ours)) => {
-                    compared.extend(ours.differs_from(theirs).map(|differs| (id, differs)));
+                    compared.push((id, ours, theirs));
                 }
                 (Probed::Answer(Progress::Done(_) | Progress::Pending), _) => open.push((id, at)),
                 (Probed::Answer(Progress::Missed) | Probed::Unsupported | Probed::Silent, _) => {}

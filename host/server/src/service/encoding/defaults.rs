@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::decode;
 use super::item::{Item, NO_NAME};
-use super::writer::{Defaults, Writer};
+use super::writer::{DEFAULT_BYTES, DefaultValue, Defaults, Writer};
 use crate::service::fingerprint;
 
 /// The defaults that occur in a value. A field without an entry never counts as having its default.
@@ -21,16 +21,15 @@ fn find<T: Serialize + DeserializeOwned>(value: &T, elements: usize) -> Option<D
     let digest = |bytes: &[u8]| fingerprint::ordered(&decode::<T>(bytes).ok()?).ok();
     let sample = Writer::sampling(elements).write(value).ok()?;
     let (whole, expected) = (Item::first(&sample.bytes).ok()?, digest(&sample.bytes)?);
-    let default = |(field, at)| {
+    let default = |(field, at, value_digest)| {
         let item = |at| Item::first(&sample.bytes[at..]).ok().map(|item| Item { at, ..item });
         let name = item(at)?;
         let value = item(at + name.bytes.len()).filter(|it| it.bytes.len() <= DEFAULT_BYTES)?;
         (digest(&whole.replacing(name, NO_NAME))? == expected)
-            .then(|| (field, value.bytes.to_vec()))
+            .then(|| (field, DefaultValue { bytes: value.bytes.to_vec(), digest: value_digest }))
     };
     Some(sample.fields().filter_map(default).collect())
 }
 
-/// The elements that each collection keeps.
+/// The elements that each long collection keeps.
 const FEW: usize = 4;
-const DEFAULT_BYTES: usize = 4096;

@@ -61,11 +61,6 @@ impl<'a> Item<'a> {
         std::iter::from_fn(move || parts.next().zip(parts.next()))
     }
 
-    pub fn text(self) -> Option<&'a str> {
-        let Head::Scalar(ValueRef::String(text)) = self.head() else { return None };
-        text.into_str()
-    }
-
     /// A copy of this value, in which one of its parts is replaced.
     pub fn replacing(self, part: Self, by: &[u8]) -> Vec<u8> {
         let start = part.at - self.at;
@@ -74,7 +69,7 @@ impl<'a> Item<'a> {
 }
 
 impl<'a> Head<'a> {
-    fn read(bytes: &mut &'a [u8]) -> Option<Self> {
+    pub fn read(bytes: &mut &'a [u8]) -> Option<Self> {
         let (&marker, mut rest) = bytes.split_first()?;
         let mut length = |size| {
             Some(rest.split_off(..size)?.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)))

@@ -1,369 +1,247 @@
 //! Finds what a type has lost of the bytes that it decoded.
 //!
-//! The decoded value is encoded again, and must contain all that was written. Sets and maps change
-//! their order, so the values at one path are compared as a group. A name that is gone may have an
-//! alias, or be skipped. serde does not tell, so the bytes are decoded again with that part changed.
+//! The [census](super::census) shows where the decoded value differs. A name that is gone there may
+//! have an alias, or be converted or skipped. serde does not tell, so the bytes are decoded again
+//! with that part spoiled: the result changes only if the type reads it.
 
-use std::borrow::Cow;
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fmt;
 
-use rmpv::ValueRef;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
-use super::item::{Head, Item, NO_NAME};
-use super::writer::Name;
+use super::census::{Census, Id, Place, ROOT, Tally};
+use super::item::NO_NAME;
+use super::written::Walk;
+use super::{Document, Rules, kept};
+use crate::service::fingerprint::{self, Fingerprint};
 
-/// What a type does not understand. Each has the name of the field or variant.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Loss {
-    UnknownField(String),
-    UnknownVariant(String),
-    /// A map or a text takes the name for data.
-    Swallowed(String),
-    /// A value in this field, if any, has become another one.
-    Changed(String),
-}
-
-/// The losses to look for.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Scope {
-    All,
-    /// Those that version 0.1.0 looks for.
-    UnknownFields,
-}
-
-#[derive(Clone, Copy)]
-pub struct Side<'a> {
-    pub value: Item<'a>,
-    pub names: &'a [Name],
-}
-
-pub struct Comparison<'a> {
-    written: Side<'a>,
-    kept: Side<'a>,
-    retired: &'a [&'a str],
-    scope: Scope,
-    /// Whether other bytes decode to the same value as the written ones.
-    reads_alike: &'a dyn Fn(&[u8]) -> bool,
-    trials: BTreeMap<Trial<'a>, bool>,
-}
-
-/// Stands for all parts that look alike: the enclosing field, the name, the value and its substitute.
-type Trial<'a> = (&'a str, &'a str, &'a [u8], &'static [u8]);
-
-/// A key that is a text, and its value.
-type Entry<'a> = (Item<'a>, Item<'a>);
-
-/// The values at one path, taken apart.
+/// How a decoded value differs from what was written.
 #[derive(Default)]
-struct Group<'a> {
-    tokens: BTreeMap<Token<'a>, Vec<Item<'a>>>,
-    entries: BTreeMap<&'a str, Vec<Entry<'a>>>,
-    /// The elements of arrays, the other keys of maps, and their values.
-    parts: [Vec<Item<'a>>; 3],
+pub struct Findings {
+    /// An unknown field, if there is one, or else any other structure that is lost.
+    pub loss: Option<Loss>,
+    /// The places whose scalars read back differently.
+    pub changed: BTreeSet<String>,
+    /// The places whose data a bare entry of `RETIRED_FIELDS` has discarded.
+    pub retired: BTreeSet<String>,
 }
 
-/// A value without its parts. Equal numbers and equal bytes are the same token in any encoding.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Token<'a> {
-    Array,
-    Map,
-    Integer(i128),
-    Float(u64),
-    Bytes(Cow<'a, [u8]>),
-    Other(&'a [u8]),
+#[derive(Debug, PartialEq, Eq)]
+pub struct Loss {
+    pub kind: Lost,
+    name: String,
+    pub place: String,
 }
 
-impl<'a> Comparison<'a> {
-    pub const fn new(
-        written: Side<'a>,
-        kept: Side<'a>,
-        retired: &'a [&'a str],
-        scope: Scope,
-        reads_alike: &'a dyn Fn(&[u8]) -> bool,
-    ) -> Self {
-        Self { written, kept, retired, scope, reads_alike, trials: BTreeMap::new() }
-    }
-
-    pub fn run(mut self) -> Result<(), Loss> {
-        self.compare("", &[self.written.value], &[self.kept.value])
-    }
-
-    /// `field` is the last name on the path of these values.
-    fn compare(
-        &mut self,
-        field: &'a str,
-        written: &[Item<'a>],
-        kept: &[Item<'a>],
-    ) -> Result<(), Loss> {
-        if written.is_empty() || kept.is_empty() && self.scope == Scope::UnknownFields {
-            return Ok(());
-        }
-        let is_binary = |item: &Item<'_>| matches!(item.head(), Head::Scalar(ValueRef::Binary(_)));
-        let has_bytes = written.iter().chain(kept).any(is_binary);
-        let (written, kept) = (Group::of(written, has_bytes), Group::of(kept, has_bytes));
-        if self.scope == Scope::All {
-            self.compare_tokens(field, &written, &kept)?;
-        }
-        self.compare_entries(field, &written, &kept)?;
-        let mut parts = written.parts.iter().zip(&kept.parts);
-        parts.try_for_each(|(written, kept)| self.compare(field, written, kept))
-    }
-
-    fn compare_tokens(
-        &mut self,
-        field: &'a str,
-        written: &Group<'a>,
-        kept: &Group<'a>,
-    ) -> Result<(), Loss> {
-        for (token, items) in &written.tokens {
-            let same = kept.tokens.get(token).map_or(&[][..], Vec::as_slice);
-            let (item, text) = (items[0], items[0].text().unwrap_or_default());
-            if self.is_swallowed(items.iter().copied(), same.iter().copied()) {
-                return Err(Loss::Swallowed(text.to_owned()));
-            }
-            if items.len() <= same.len() {
-                continue;
-            }
-            let has_variants = kept.tokens.values().flatten().any(|it| self.kept.is_name(*it));
-            if text.is_empty() || !has_variants {
-                return Err(Loss::Changed(field.to_owned()));
-            }
-            // An alias matters, and the name of a variant that `#[serde(other)]` takes does not.
-            if self.matters((field, text, &[], NO_NAME), item) != Some(true) {
-                return Err(Loss::UnknownVariant(text.to_owned()));
-            }
-        }
-        Ok(())
-    }
-
-    fn compare_entries(
-        &mut self,
-        field: &'a str,
-        written: &Group<'a>,
-        kept: &Group<'a>,
-    ) -> Result<(), Loss> {
-        let is_new = |(name, entries): &(&&str, &Vec<Entry<'_>>)| {
-            entries.len() > written.entries_of(name).len() && self.kept.is_name(entries[0].0)
-        };
-        let new: Vec<_> = kept.entries.iter().filter(is_new).map(|(_, it)| values(it)).collect();
-        for (&name, entries) in &written.entries {
-            let same = kept.entries_of(name);
-            if self.retired.contains(&name) {
-                continue;
-            }
-            if self.scope == Scope::All && self.is_swallowed(keys(entries), keys(same)) {
-                return Err(Loss::Swallowed(name.to_owned()));
-            }
-            let sorted = (entries.len() > same.len()).then(|| likeliest_first(entries, same));
-            let entries = sorted.as_ref().unwrap_or(entries);
-            let (present, missing) = entries.split_at(same.len().min(entries.len()));
-            let inner = if keys(same).any(|key| self.kept.is_name(key)) { name } else { field };
-            self.compare(inner, &values(present), &values(same))?;
-            let is_lost =
-                |(key, _): &Entry<'_>| !self.written.name(*key).is_some_and(|it| it.is_default);
-            let missing: Vec<_> = missing.iter().copied().filter(is_lost).collect();
-            self.account_for((field, name), &missing, &new)?;
-        }
-        Ok(())
-    }
-
-    /// Looks for entries that are gone, the longest first, among the values of each new name.
-    fn account_for(
-        &mut self,
-        (field, name): (&'a str, &'a str),
-        missing: &[Entry<'a>],
-        new: &[Vec<Item<'a>>],
-    ) -> Result<(), Loss> {
-        let Some((_, value)) = missing.first() else { return Ok(()) };
-        if self.matters((field, name, &[], NO_VALUE), *value) == Some(false) {
-            return Err(Loss::UnknownField(name.to_owned()));
-        }
-        let mut loss = Loss::Changed(name.to_owned());
-        for renamed in new.iter().map(Vec::as_slice).chain([&[][..]]) {
-            let (moved, skipped) = missing.split_at(renamed.len().min(missing.len()));
-            let found = self.compare(name, &values(moved), renamed).and_then(|()| {
-                skipped.iter().try_for_each(|entry| self.check_skipped((field, name), *entry))
-            });
-            match found {
-                Ok(()) => return Ok(()),
-                Err(unknown @ Loss::UnknownField(_)) => loss = unknown,
-                Err(Loss::UnknownVariant(_) | Loss::Swallowed(_) | Loss::Changed(_)) => {}
-            }
-        }
-        Err(loss)
-    }
-
-    /// Accepts a field that the type reads, but does not write while it has this value.
-    fn check_skipped(
-        &mut self,
-        (field, name): (&'a str, &'a str),
-        (key, value): Entry<'a>,
-    ) -> Result<(), Loss> {
-        if self.matters((field, name, value.bytes, NO_VALUE), value) == Some(false) {
-            return Err(Loss::UnknownField(name.to_owned()));
-        }
-        let is_kept = self.scope == Scope::UnknownFields
-            || self.matters((field, name, value.bytes, NO_NAME), key) == Some(false);
-        is_kept.then_some(()).ok_or_else(|| Loss::Changed(name.to_owned()))
-    }
-
-    /// Whether replacing a part changes the result. `None` after too many trials.
-    fn matters(&mut self, trial: Trial<'a>, part: Item<'a>) -> Option<bool> {
-        if !self.trials.contains_key(&trial) && self.trials.len() < TRIALS {
-            let changed = self.written.value.replacing(part, trial.3);
-            self.trials.insert(trial, !(self.reads_alike)(&changed));
-        }
-        self.trials.get(&trial).copied()
-    }
-
-    /// Whether some of these equal texts were names, and have become data.
-    fn is_swallowed(
-        &self,
-        written: impl Iterator<Item = Item<'a>>,
-        kept: impl Iterator<Item = Item<'a>>,
-    ) -> bool {
-        let ((names, data), (kept_names, kept_data)) =
-            (self.written.count(written), self.kept.count(kept));
-        names > kept_names && kept_data > data
-    }
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lost {
+    Field,
+    Variant,
+    /// A map or a text takes a name for data.
+    Name,
+    Elements,
 }
 
-/// Sorts entries by how likely they are among the kept ones: equal values, then long ones.
-fn likeliest_first<'a>(entries: &[Entry<'a>], kept: &[Entry<'a>]) -> Vec<Entry<'a>> {
-    let mut unmatched = BTreeMap::<&[u8], usize>::new();
-    kept.iter().for_each(|(_, value)| *unmatched.entry(value.bytes).or_default() += 1);
-    let mut sorted = entries.to_vec();
-    sorted.sort_by_cached_key(|(_, value)| {
-        let twin = unmatched.get_mut(value.bytes).filter(|count| **count > 0).map(|it| *it -= 1);
-        // Among values of one byte, `nil` and the empty ones are the likeliest to be skipped.
-        let is_empty = matches!(value.bytes, [0 | 0x80 | 0x90 | 0xa0 | 0xc0 | 0xc2]);
-        (twin.is_none(), is_empty, Reverse(value.bytes.len()))
+/// What the census shows.
+#[derive(Default)]
+struct Differences {
+    lost: Vec<(Lost, Id)>,
+    changed: Vec<Id>,
+    /// The names that the reader may have ignored.
+    doubtful: Vec<Id>,
+}
+
+pub fn find<T: Serialize + DeserializeOwned>(
+    document: &mut Document<'_>,
+    decoded: &T,
+    fingerprint: Fingerprint,
+    rules: Rules<'_>,
+) -> Result<Findings, String> {
+    let mut census = kept::count(decoded)?;
+    let retired = Walk::new(document, &mut census, rules).run()?.retired;
+    let mut differences = Differences::default();
+    differences.compare(&census, ROOT, Some(ROOT));
+    let Differences { mut lost, changed, doubtful } = differences;
+    // In a full census, one unknown field makes thousands of places doubtful.
+    if !doubtful.is_empty() && (lost.is_empty() || !census.is_full) {
+        let mut walk = Walk::new(document, &mut census, rules);
+        walk.samples.extend(doubtful.into_iter().map(|id| (id, Default::default())));
+        let samples = walk.run()?.samples;
+        let mut trials = Trials { document, fingerprint, left: TRIALS };
+        for (id, samples) in samples {
+            let is_variant = census.places[id].is_variant;
+            for name in samples.names {
+                let is_read = match is_variant {
+                    true => trials.matters::<T>(name, NO_NAME)?,
+                    false => trials.matters::<T>(name.end..name.end, WRAPPER)?,
+                };
+                if !is_read {
+                    lost.push((if is_variant { Lost::Variant } else { Lost::Field }, id));
+                    break;
+                }
+            }
+            // All names inside an unknown field are ignored too.
+            if lost.last() == Some(&(Lost::Field, id)) {
+                break;
+            }
+        }
+    }
+    let describe = |id| census.describe(rules.root, id);
+    let loss = lost.into_iter().min().map(|(kind, id)| Loss {
+        kind,
+        name: census.places[id].name.to_string(),
+        place: describe(id),
     });
-    sorted
+    Ok(Findings { loss, changed: changed.into_iter().map(describe).collect(), retired })
 }
 
-fn keys<'a>(entries: &[Entry<'a>]) -> impl Iterator<Item = Item<'a>> {
-    entries.iter().map(|(key, _)| *key)
-}
-
-fn values<'a>(entries: &[Entry<'a>]) -> Vec<Item<'a>> {
-    entries.iter().map(|(_, value)| *value).collect()
-}
-
-impl Side<'_> {
-    fn name(&self, item: Item<'_>) -> Option<Name> {
-        self.names.binary_search_by_key(&item.at, |name| name.at).ok().map(|it| self.names[it])
-    }
-
-    fn is_name(&self, item: Item<'_>) -> bool {
-        self.name(item).is_some()
-    }
-
-    /// Counts the names, and the others.
-    fn count<'a>(&self, items: impl Iterator<Item = Item<'a>>) -> (usize, usize) {
-        items.fold((0, 0), |(names, data), item| match self.is_name(item) {
-            true => (names + 1, data),
-            false => (names, data + 1),
-        })
-    }
-}
-
-impl<'a> Group<'a> {
-    /// With `has_bytes`, an array of small numbers counts as bytes.
-    fn of(items: &[Item<'a>], has_bytes: bool) -> Self {
-        let mut group = Self::default();
-        for &item in items {
-            let token = Token::of(item, has_bytes);
-            match token {
-                Token::Array => group.parts[0].extend(item.parts()),
-                Token::Map => item.entries().for_each(|entry| group.add(entry)),
-                Token::Integer(_) | Token::Float(_) | Token::Bytes(_) | Token::Other(_) => {}
+impl Differences {
+    /// Compares what was written at one place with what was kept at another, if anything.
+    fn compare(&mut self, census: &Census, id: Id, counterpart: Option<Id>) {
+        let (place, other) = (&census.places[id], counterpart.map(|id| &census.places[id]));
+        if let Some(other) = other {
+            self.compare_values(census, id, &other.kept);
+        }
+        if let Some(parts) = place.parts {
+            self.compare(census, parts, other.and_then(|it| it.parts));
+        }
+        for (name, &child) in place.fields.iter().chain(&place.variants) {
+            let Place { written, is_variant, parent, .. } = census.places[child];
+            let same =
+                other.and_then(|it| if is_variant { &it.variants } else { &it.fields }.get(name));
+            let kept = same.map_or(Tally::default(), |it| census.places[*it].kept);
+            if written.count == 0 || parent != id {
+                continue;
             }
-            group.tokens.entry(token).or_default().push(item);
+            if written.count > kept.count {
+                self.doubtful.push(child);
+            }
+            let has_more_data = other.is_some_and(|other| match is_variant {
+                true => other.kept.texts > place.written.texts,
+                false => other.kept.entries > place.written.entries,
+            });
+            if written.noted > kept.count && has_more_data {
+                self.lost.push((Lost::Name, child));
+            }
+            match other {
+                _ if is_variant => {}
+                Some(other) if kept.count == 0 => self.follow_rename(census, child, other),
+                _ => self.compare(census, child, same.copied()),
+            }
         }
-        group
     }
 
-    fn add(&mut self, (key, value): Entry<'a>) {
-        if let Some(name) = key.text() {
-            return self.entries.entry(name).or_default().push((key, value));
+    fn compare_values(&mut self, census: &Census, id: Id, kept: &Tally) {
+        let written = &census.places[id].written;
+        let is_shorter = written.elements > kept.elements;
+        let differs = !written.has_scalars_of(kept);
+        if is_shorter && (kept.collections > 0 || census.is_full) {
+            self.lost.push((Lost::Elements, id));
+        } else if differs && written.count == kept.count && (written.scalars > 0 || is_shorter) {
+            // Otherwise skipped or added fields explain the difference.
+            let is_whole = written.scalars + written.variants >= kept.scalars + kept.variants;
+            self.changed.extend((is_whole || is_shorter).then_some(id));
         }
-        self.parts[1].push(key);
-        self.parts[2].push(value);
+        if is_shorter || differs {
+            self.doubtful.extend(census.field_of(id));
+        }
     }
 
-    fn entries_of(&self, name: &str) -> &[Entry<'a>] {
-        self.entries.get(name).map_or(&[], Vec::as_slice)
-    }
-}
-
-impl<'a> Token<'a> {
-    fn of(item: Item<'a>, has_bytes: bool) -> Self {
-        let byte = |part: Item<'_>| match part.bytes {
-            [byte @ ..0x80] | [0xcc, byte] => Some(*byte),
-            _ => None,
+    /// Compares a field that is gone with the new field that has taken its place.
+    fn follow_rename(&mut self, census: &Census, id: Id, record: &Place) {
+        let place = &census.places[id];
+        let is_new = |new: &&Id| {
+            let Place { kept, written, .. } = census.places[**new];
+            let fits = |it: &Place| it.written.scalars > 0 && it.written.sum == kept.sum;
+            let mut siblings =
+                census.places[place.parent].fields.values().map(|it| &census.places[*it]);
+            let is_taken = !fits(place) && siblings.any(|it| it.kept.count == 0 && fits(it));
+            kept.count > written.count && !is_taken
         };
-        let other = Self::Other(item.bytes);
-        match item.head() {
-            Head::Array(_) if has_bytes => {
-                let bytes = item.parts().map(byte).collect::<Option<Vec<_>>>();
-                bytes.map_or(Self::Array, |bytes| Self::of_bytes(bytes.into()))
+        let attempt = |new: &Id| {
+            let mut found = Self::default();
+            found.compare(census, id, Some(*new));
+            // The pairing is a guess, so only a collection that is partly there has lost anything.
+            found.lost.retain(|(kind, _)| *kind == Lost::Elements && has_data(census, *new));
+            found
+        };
+        let attempts = record.fields.values().take(RENAMES).filter(is_new).map(attempt);
+        match attempts.min_by_key(|it| (it.lost.len(), it.changed.len(), it.doubtful.len())) {
+            Some(found) => {
+                self.lost.extend(found.lost);
+                self.changed.extend(found.changed);
+                self.doubtful.extend(found.doubtful);
             }
-            Head::Array(_) => Self::Array,
-            Head::Map(_) => Self::Map,
-            Head::Scalar(ValueRef::Integer(number)) => {
-                let number = number.as_u64().map(i128::from).or(number.as_i64().map(i128::from));
-                number.map_or(other, Self::Integer)
-            }
-            Head::Scalar(ValueRef::F32(number)) => Self::of_float(number.into()),
-            Head::Scalar(ValueRef::F64(number)) => Self::of_float(number),
-            Head::Scalar(ValueRef::Binary(bytes)) => Self::of_bytes(bytes.into()),
-            Head::Scalar(ValueRef::String(text)) if has_bytes => {
-                text.into_str().map_or(other, |text| Self::of_bytes(text.as_bytes().into()))
-            }
-            Head::Some | Head::Scalar(_) => other,
+            None => self.compare(census, id, None),
         }
     }
+}
 
-    /// An integer of 128 bits is encoded as 16 bytes.
-    fn of_bytes(bytes: Cow<'a, [u8]>) -> Self {
-        match <[u8; 16]>::try_from(&*bytes) {
-            Ok(number) => Self::Integer(i128::from_be_bytes(number)),
-            Err(_) => Self::Bytes(bytes),
-        }
+/// Whether the reader has anything but empty collections at a place.
+fn has_data(census: &Census, id: Id) -> bool {
+    let place = &census.places[id];
+    let mut fields = place.fields.values().filter(|it| census.places[**it].parent == id);
+    place.kept.elements > 0 || fields.any(|it| has_data(census, *it))
+}
+
+struct Trials<'a, 'b> {
+    document: &'a mut Document<'b>,
+    fingerprint: Fingerprint,
+    left: usize,
+}
+
+impl Trials<'_, '_> {
+    /// Whether replacing these bytes changes what the document decodes to.
+    fn matters<T: Serialize + DeserializeOwned>(
+        &mut self,
+        range: std::ops::Range<usize>,
+        by: &[u8],
+    ) -> Result<bool, String> {
+        let too_many = || format!("it differs in more than {TRIALS} ways, too many to compare");
+        self.left = self.left.checked_sub(1).ok_or_else(too_many)?;
+        let read = |bytes: &[u8]| fingerprint::unordered(&super::decode::<T>(bytes)?);
+        // In place, since a state may be large.
+        let bytes = self.document.bytes.to_mut();
+        bytes.reserve_exact(by.len());
+        let original: Vec<_> = bytes.splice(range.clone(), by.iter().copied()).collect();
+        let spoiled = read(bytes);
+        bytes.splice(range.start..range.start + by.len(), original);
+        // A default that is random, or the time, changes the result by itself.
+        Ok(spoiled.map_or(true, |it| it != self.fingerprint && read(bytes) == Ok(self.fingerprint)))
     }
+}
 
-    #[expect(clippy::cast_possible_truncation, reason = "the number is whole and in range")]
-    fn of_float(number: f64) -> Self {
-        if number.fract() == 0.0 && number.abs() < 1e30 {
-            return Self::Integer(number as i128);
+impl Loss {
+    /// Describes it with the place that `RETIRED_FIELDS` would need.
+    pub fn with_place(&self) -> String {
+        match self.kind {
+            Lost::Field | Lost::Variant | Lost::Name => format!("{self}, at `{}`", self.place),
+            Lost::Elements => self.to_string(),
         }
-        Self::Float(if number.is_nan() { u64::MAX } else { number.to_bits() })
     }
 }
 
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UnknownField(name) => write!(f, "unknown field `{name}`"),
-            Self::UnknownVariant(name) => {
+        let Self { kind, name, place } = self;
+        match kind {
+            Lost::Field => write!(f, "unknown field `{name}`"),
+            Lost::Variant => {
                 write!(f, "unknown variant `{name}`, which `#[serde(other)]` would hide")
             }
-            Self::Swallowed(name) => {
-                write!(
-                    f,
-                    "unknown name `{name}`, which `flatten` or `untagged` would take for data"
-                )
-            }
-            Self::Changed(field) if field.is_empty() => f.write_str("a value would change"),
-            Self::Changed(field) => write!(f, "a value in `{field}` would change"),
+            Lost::Name => write!(
+                f,
+                "unknown name `{name}`, which `flatten` or `untagged` would take for data"
+            ),
+            Lost::Elements => write!(f, "`{place}` would lose elements"),
         }
     }
 }
 
-/// `{[nil, true]: nil}`, which hardly any type accepts.
-const NO_VALUE: &[u8] = b"\x81\x92\xc0\xc3\xc0";
-/// Each trial decodes the whole value again.
-const TRIALS: usize = 256;
+/// Turns the value after it into `{[nil, true]: value}`, which hardly any type accepts.
+const WRAPPER: &[u8] = b"\x81\x92\xc0\xc3";
+/// Each trial decodes the value up to the spoiled part.
+const TRIALS: usize = 4096;
+/// The fields that are considered for one that is gone.
+const RENAMES: usize = 128;

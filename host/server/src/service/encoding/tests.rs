@@ -1,12 +1,14 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt::Debug;
 use std::net::IpAddr;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use serde::Deserialize;
 use serde_json::json;
 
 use super::*;
+
+mod builds;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Old {
@@ -42,6 +44,11 @@ struct Flat<T> {
     rest: T,
 }
 
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Holding<T> {
+    at: T,
+}
+
 fn old() -> Old {
     Old { job: "mail".to_owned() }
 }
@@ -50,9 +57,33 @@ fn new(priority: u8) -> New {
     New { job: "mail".to_owned(), priority }
 }
 
+const WRITER: Stamp = [1; 4];
+
+fn encode_command<T: Serialize + DeserializeOwned>(value: &T) -> Result<Encoded<T>, String> {
+    encode(value, COMMAND, WRITER)
+}
+
+/// Reads as another build.
+fn read<T: Serialize + DeserializeOwned>(
+    bytes: &[u8],
+    retired: &[&str],
+) -> Result<(T, Findings), String> {
+    Document::parse(bytes)?.read(Rules { root: STATE, retired, stamp: Some([2; 4]) })
+}
+
+/// Fails for a loss, and for a scalar that changes.
+fn understand<T: Serialize + DeserializeOwned>(
+    bytes: &[u8],
+    retired: &[&str],
+) -> Result<T, String> {
+    let (value, Findings { loss, mut changed, .. }) = read(bytes, retired)?;
+    let changed = changed.pop_first().map(|place| format!("a warning for `{place}`"));
+    loss.map(|loss| loss.to_string()).or(changed).map_or(Ok(value), Err)
+}
+
 #[track_caller]
 fn survives<T: Debug + PartialEq + Serialize + DeserializeOwned>(value: T) {
-    let Encoded { bytes, has_marks, decoded, .. } = encode_state(&value).unwrap();
+    let Encoded { bytes, has_marks, decoded, .. } = encode_state(&value, WRITER).unwrap();
     assert_eq!(decoded, value);
     assert_eq!(read_as::<T>(&value).as_ref(), Ok(&value));
     assert_eq!(decode_response::<T>(&encode_response(&value).unwrap()).as_ref(), Ok(&value));
@@ -60,7 +91,7 @@ fn survives<T: Debug + PartialEq + Serialize + DeserializeOwned>(value: T) {
     assert_eq!(bytes.starts_with(&earlier), !has_marks, "version 0.1.0 writes the same");
     assert!(encode_response(&value).unwrap().starts_with(&earlier));
     if !has_marks {
-        assert_eq!(Document::parse(&earlier).unwrap().understand(&[]), Ok(value));
+        assert_eq!(understand(&earlier, &[]), Ok(value));
     }
 }
 
@@ -96,20 +127,28 @@ fn what_would_not_read_back_is_refused_with_the_reason() {
     assert!(why(Untagged::Other(Some(7_u8))).starts_with("it reads back as another value"));
     assert!(why(Tagged::Push(7)).starts_with("it cannot be encoded: cannot serialize tagged"));
     let deep = |depth| (0..depth).fold(json!(0), |inner, _| json!([inner]));
-    assert_eq!(why(deep(reader::DEPTH)), "it cannot be read back: depth limit exceeded");
+    assert_eq!(
+        why(deep(reader::DEPTH)),
+        "it cannot be encoded: values nest more than 255 deep, at `command`"
+    );
+    let early = Flat {
+        tags: Vec::new(),
+        rest: BTreeMap::from([(1, Holding { at: vec![UNIX_EPOCH - Duration::from_secs(1)] })]),
+    };
+    assert!(why(early).ends_with("later than UNIX_EPOCH, at `command.at`"));
     assert!(encode_command(&deep(reader::DEPTH - 1)).is_ok());
 }
 
 fn read_as<T: Serialize + DeserializeOwned>(
     value: &(impl Serialize + DeserializeOwned),
 ) -> Result<T, String> {
-    Document::parse(&encode_command(value)?.bytes)?.understand(&[])
+    understand(&encode_command(value)?.bytes, &[])
 }
 
 fn restore_as<T: Serialize + DeserializeOwned>(
     value: &(impl Serialize + DeserializeOwned),
 ) -> Result<T, String> {
-    Document::parse(&encode_state(value)?.bytes)?.understand(&[])
+    understand(&encode_state(value, WRITER)?.bytes, &[])
 }
 
 #[test]
@@ -121,6 +160,9 @@ fn an_unknown_field_is_found_wherever_it_is() {
         read_as::<Flat<Old>>(&Flat { tags: Vec::new(), rest: new(1) }).err(),
         read_as::<BTreeMap<u8, Vec<Old>>>(&BTreeMap::from([(1, vec![new(1)])])).err(),
         read_as::<(New, Old)>(&(new(22), new(1))).err(),
+        read_as::<Vec<(Old, New)>>(&vec![(new(1), new(1))]).err(),
+        read_as::<(Vec<New>, Vec<Old>)>(&(vec![new(1)], vec![new(1)])).err(),
+        read_as::<Old>(&json!({"job": "mail", "priority": 1})).err(),
     ];
     for (place, error) in errors.into_iter().enumerate() {
         assert_eq!(error.as_deref(), Some("unknown field `priority`"), "{place}");
@@ -189,8 +231,8 @@ fn only_a_field_with_its_default_may_be_missing_from_a_reader_of_snapshots() {
     let retrying = |retries| Flat { tags: Vec::new(), rest: Retrying { job: old().job, retries } };
     assert_eq!(restore_as(&retrying(3)), Ok(old()));
     assert_eq!(restore_as::<Old>(&retrying(0)).unwrap_err(), "unknown field `retries`");
-    let bytes = encode_state(&new(1)).unwrap().bytes;
-    assert_eq!(Document::parse(&bytes).unwrap().understand(&["priority"]), Ok(old()));
+    let bytes = encode_state(&new(1), WRITER).unwrap().bytes;
+    assert_eq!(understand(&bytes, &["priority"]), Ok(old()));
 }
 
 #[test]
@@ -243,7 +285,7 @@ fn a_catch_all_understands_nothing() {
 }
 
 #[test]
-fn a_type_may_change_as_long_as_every_value_stays() {
+fn a_scalar_that_changes_is_a_warning_and_a_missing_element_is_a_loss() {
     #[derive(Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
     struct Item<T> {
         size: T,
@@ -261,18 +303,25 @@ fn a_type_may_change_as_long_as_every_value_stays() {
     assert!(read_as::<serde_bytes::ByteBuf>(&vec![1_u8, 200]).is_ok());
     let set: HashSet<_> = (0..100).map(|size| Item { size }).collect();
     assert_eq!(read_as::<HashSet<Larger>>(&set).unwrap().len(), 100);
-    let changed = "a value in `size` would change";
+    assert!(read_as::<Vec<u8>>(&serde_bytes::ByteBuf::from([1_u8, 200])).is_ok());
+    let changed = "a warning for `state.size`";
     assert_eq!(read_as::<Item<f32>>(&Item { size: 0.1 }).unwrap_err(), changed);
-    assert_eq!(read_as::<Item<HashSet<u8>>>(&Item { size: [1, 1] }).unwrap_err(), changed);
+    assert_eq!(
+        read_as::<Item<HashSet<u8>>>(&Item { size: [1, 1] }).unwrap_err(),
+        "`state.size` would lose elements"
+    );
     assert!(read_as::<u16>(&70_000).is_err());
 }
 
 #[test]
 fn damaged_bytes_are_an_error() {
     let bytes = encode_command(&(Some(()), new(1), "x".repeat(40))).unwrap().bytes;
-    let read = |bytes: &[u8]| Document::parse(bytes)?.understand::<(Option<()>, New, String)>(&[]);
-    let whole = Item::first(&bytes).unwrap().bytes.len();
-    assert!((0..bytes.len()).all(|length| read(&bytes[..length]).is_ok() == (length == whole)));
+    let read = |bytes: &[u8]| understand::<(Option<()>, New, String)>(bytes, &[]);
+    // Versions 0.1.0 and 0.1.1 write that much.
+    let ends = [Item::first(&bytes).unwrap().bytes.len(), bytes.len() - WRITER.len()];
+    assert!(
+        (0..bytes.len()).all(|length| read(&bytes[..length]).is_ok() == ends.contains(&length))
+    );
     assert!(read(b"\xdf\xff\xff\xff\xff").is_err());
     let marks = [vec![item::SOME; 1000], vec![item::NIL]].concat();
     assert_eq!(decode::<serde_json::Value>(&marks).unwrap_err(), "depth limit exceeded");

@@ -1,4 +1,4 @@
-//! Writes the same bytes as `rmp_serde`, but marks options and records where the names are.
+//! Writes as `rmp_serde` does, but marks options, shortens 128-bit numbers and records the names.
 
 use std::any::type_name;
 use std::collections::BTreeMap;
@@ -7,41 +7,43 @@ use rmp::encode::{write_array_len, write_map_len};
 use rmp_serde::encode::Error;
 use serde::ser::{self, Serialize, Serializer};
 
-use super::item::{NIL, SOME};
+use super::item::{Head, NIL, SOME};
+use super::names::{Checkpoint, Cursor, Names};
+use super::reader::DEPTH;
 use crate::guards::hash::{hash_bytes, mix};
-use crate::service::fingerprint::is_name;
+use crate::service::fingerprint::{self, is_name};
 
 #[derive(Default)]
 pub struct Writer {
     pub bytes: Vec<u8>,
-    /// In ascending order.
-    pub names: Vec<Name>,
+    pub names: Names,
     pub has_marks: bool,
     defaults: Defaults,
     sample: Option<Sample>,
-}
-
-/// A text that names a field or a variant, and is not data.
-#[derive(Clone, Copy)]
-pub struct Name {
-    pub at: usize,
-    /// Whether the writer's type would give the field this value if it were missing.
-    pub is_default: bool,
+    depth: usize,
+    /// After an error, the names that lead to its cause, the innermost first.
+    culprit: Vec<String>,
 }
 
 /// Identifies a field of a type, within this process.
 pub type Field = u64;
 
-/// The encoded defaults of fields.
-pub type Defaults = BTreeMap<Field, Vec<u8>>;
+pub type Defaults = BTreeMap<Field, DefaultValue>;
+
+/// What a field is if it is missing.
+pub struct DefaultValue {
+    pub bytes: Vec<u8>,
+    /// Recognizes a hash map or a hash set in another order.
+    pub digest: Option<u64>,
+}
 
 /// What a writer learns about a value's types.
 #[derive(Default)]
 struct Sample {
-    /// A collection keeps this many elements, and those that show a new field.
+    /// A long collection keeps this many elements, and those that show a new field.
     elements: usize,
-    /// Where each field occurs first, as an index of `names`.
-    fields: BTreeMap<Field, usize>,
+    /// Where each field occurs first, as an index of `names`, and the digest of a short value.
+    fields: BTreeMap<Field, (usize, Option<u64>)>,
     /// The names of the types, by their address.
     types: BTreeMap<u64, &'static str>,
 }
@@ -57,13 +59,20 @@ struct Place<'w> {
 struct Parts<'w> {
     place: Place<'w>,
     is_map: bool,
-    /// Where the header belongs, if that has to wait for the count.
-    header_at: Option<usize>,
+    /// Where the parts start, and whether the header before them has to wait for the count.
+    first: Position,
+    lacks_header: bool,
     count: usize,
     /// Where the current element or entry starts, and how many fields were known then.
-    start: (usize, usize),
-    /// The field whose value is next, and the index of its name.
-    field: Option<(Field, usize)>,
+    start: (Position, usize),
+    /// The field whose value is next.
+    field: Option<Field>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Position {
+    at: usize,
+    names: Checkpoint,
 }
 
 impl Writer {
@@ -76,15 +85,24 @@ impl Writer {
         Self { sample: Some(Sample { elements, ..Sample::default() }), ..Self::default() }
     }
 
-    pub fn write<T: Serialize>(mut self, value: &T) -> Result<Self, String> {
-        self.value(value).map_err(|error| error.to_string())?;
-        Ok(self)
+    pub fn write<T: Serialize>(self, value: &T) -> Result<Self, String> {
+        self.write_as("response", value)
     }
 
-    /// The fields of a sample, each with the offset of its first name.
-    pub fn fields(&self) -> impl Iterator<Item = (Field, usize)> {
+    /// An error names its place, starting with `root`.
+    pub fn write_as<T: Serialize>(mut self, root: &str, value: &T) -> Result<Self, String> {
+        let Err(error) = self.value(value) else { return Ok(self) };
+        self.culprit.dedup();
+        let names = self.culprit.iter().rev().take(SHOWN_NAMES).map(String::as_str);
+        Err(format!("{error}, at `{}`", Vec::from_iter([root].into_iter().chain(names)).join(".")))
+    }
+
+    /// The fields of a sample, each with the offset of its first name, and that value's digest.
+    pub fn fields(&self) -> impl Iterator<Item = (Field, usize, Option<u64>)> {
+        let mut names = Cursor::new(&self.names.packed);
+        let offsets: Vec<_> = std::iter::from_fn(|| names.advance()).collect();
         let fields = self.sample.iter().flat_map(|sample| &sample.fields);
-        fields.map(|(field, index)| (*field, self.names[*index].at))
+        fields.map(move |(field, (index, digest))| (*field, offsets[*index], *digest))
     }
 
     /// Whether a sample has a type that cannot be cloned, and so is normally behind an `Arc`.
@@ -106,13 +124,33 @@ impl Writer {
 
     /// Notes that a name is next.
     fn begin_name(&mut self) {
-        self.names.push(Name { at: self.bytes.len(), is_default: false });
+        self.names.push(self.bytes.len());
     }
 
-    fn insert(&mut self, at: usize, bytes: &[u8]) {
+    const fn position(&self) -> Position {
+        Position { at: self.bytes.len(), names: self.names.checkpoint() }
+    }
+
+    fn insert(&mut self, Position { at, names }: Position, bytes: &[u8]) {
         self.bytes.splice(at..at, bytes.iter().copied());
-        let moved = self.names.iter_mut().rev().take_while(|name| name.at >= at);
-        moved.for_each(|name| name.at += bytes.len());
+        self.names.shift(names, bytes.len());
+    }
+
+    /// Compares a field's value, which starts at this offset, with the default.
+    fn is_default<T: Serialize + ?Sized>(&mut self, field: Field, at: usize, value: &T) -> bool {
+        let bytes = &self.bytes[at..];
+        let has_parts =
+            || matches!(Head::read(&mut &*bytes), Some(Head::Array(1..) | Head::Map(1..)));
+        let digest = || fingerprint::ordered(&value).ok().map(|it| it.digest);
+        if let Some((_, first @ None)) =
+            self.sample.as_mut().and_then(|it| it.fields.get_mut(&field))
+        {
+            *first = (bytes.len() <= DEFAULT_BYTES).then(digest).flatten();
+        }
+        self.defaults.get(&field).is_some_and(|default| {
+            let may_be_reordered = default.bytes.len() == bytes.len() && default.digest.is_some();
+            default.bytes == bytes || may_be_reordered && has_parts() && digest() == default.digest
+        })
     }
 }
 
@@ -130,11 +168,18 @@ impl<'w> Place<'w> {
     }
 
     fn open(self, is_map: bool, length: Option<usize>) -> Result<Parts<'w>, Error> {
-        let header_at = match length.filter(|_| self.writer.sample.is_none()) {
-            Some(length) => write_header(&mut self.writer.bytes, is_map, length).map(|()| None)?,
-            None => Some(self.writer.bytes.len()),
-        };
-        Ok(Parts { place: self, is_map, header_at, count: 0, start: (0, 0), field: None })
+        self.writer.depth += 1;
+        if self.writer.depth >= DEPTH {
+            return Err(ser::Error::custom(format_args!(
+                "values nest more than {} deep",
+                DEPTH - 1
+            )));
+        }
+        let length = length.filter(|_| self.writer.sample.is_none());
+        length.map_or(Ok(()), |length| write_header(&mut self.writer.bytes, is_map, length))?;
+        let (first, lacks_header) = (self.writer.position(), length.is_none());
+        let start = (first, 0);
+        Ok(Parts { place: self, is_map, first, lacks_header, count: 0, start, field: None })
     }
 }
 
@@ -147,17 +192,19 @@ fn write_header(bytes: &mut Vec<u8>, is_map: bool, length: usize) -> Result<(), 
 impl Parts<'_> {
     fn begin(&mut self) {
         let writer = &self.place.writer;
-        self.start = (writer.bytes.len(), writer.sample.as_ref().map_or(0, |it| it.fields.len()));
+        self.start = (writer.position(), writer.sample.as_ref().map_or(0, |it| it.fields.len()));
         self.count += 1;
     }
 
     /// Takes the last element or entry back, if a sample does not need it.
     fn prune(&mut self) {
-        let (writer, (at, fields)) = (&mut *self.place.writer, self.start);
+        let (writer, (start, fields)) = (&mut *self.place.writer, self.start);
+        // A collection that may be a default stays whole.
+        let is_long = start.at - self.first.at > DEFAULT_BYTES;
         let is_spare = |it: &Sample| self.count > it.elements && it.fields.len() == fields;
-        if writer.sample.as_ref().is_some_and(is_spare) {
-            writer.bytes.truncate(at);
-            writer.names.truncate(writer.names.partition_point(|name| name.at < at));
+        if is_long && writer.sample.as_ref().is_some_and(is_spare) {
+            writer.bytes.truncate(start.at);
+            writer.names.truncate(start.names);
             self.count -= 1;
         }
     }
@@ -177,33 +224,35 @@ impl Parts<'_> {
         if !is_name::<T>() {
             return writer.value(key);
         }
-        let index = writer.names.len();
+        let index = writer.names.count;
         writer.begin_name();
         writer.value(key)?;
-        let field = mix(self.place.owner, hash_bytes(&writer.bytes[self.start.0..]));
+        let field = mix(self.place.owner, hash_bytes(&writer.bytes[self.start.0.at..]));
         if let Some(sample) = writer.sample.as_mut().filter(|it| it.fields.len() < SAMPLED_FIELDS) {
-            sample.fields.entry(field).or_insert(index);
+            sample.fields.entry(field).or_insert((index, None));
         }
-        self.field = Some((field, index));
+        self.field = Some(field);
         Ok(())
     }
 
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
         let writer = &mut *self.place.writer;
-        let Some((field, index)) = self.field.take() else {
+        let Some(field) = self.field.take() else {
             return writer.value(value).map(|()| self.prune());
         };
-        let at = writer.bytes.len();
+        let (name, at) = (self.start.0, writer.bytes.len());
         if is_name::<T>() {
             // The variant of a `#[serde(tag)]` enum, to which the fields after it belong.
             writer.begin_name();
             writer.value(value)?;
             self.place.owner = mix(self.place.owner, hash_bytes(&writer.bytes[at..]));
-        } else {
-            writer.value(value)?;
+        } else if let Err(error) = writer.value(value) {
+            writer.culprit.extend(rmp_serde::from_slice(&writer.bytes[name.at..at]).ok());
+            return Err(error);
         }
-        writer.names[index].is_default =
-            writer.defaults.get(&field).is_some_and(|default| *default == writer.bytes[at..]);
+        if writer.is_default(field, at, value) {
+            writer.names.flag_as_default(name.names);
+        }
         Ok(())
     }
 
@@ -213,9 +262,12 @@ impl Parts<'_> {
     }
 
     fn close(self) -> Result<(), Error> {
-        let (Some(at), mut header) = (self.header_at, Vec::new()) else { return Ok(()) };
-        write_header(&mut header, self.is_map, self.count)?;
-        self.place.writer.insert(at, &header);
+        self.place.writer.depth -= 1;
+        if self.lacks_header {
+            let mut header = Vec::new();
+            write_header(&mut header, self.is_map, self.count)?;
+            self.place.writer.insert(self.first, &header);
+        }
         Ok(())
     }
 }
@@ -242,18 +294,34 @@ impl<'w> Serializer for Place<'w> {
     type SerializeStructVariant = Parts<'w>;
 
     plain! {
-        serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64) serialize_i128(i128)
-        serialize_u8(u8) serialize_u16(u16) serialize_u32(u32) serialize_u64(u64) serialize_u128(u128)
+        serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64)
+        serialize_u8(u8) serialize_u16(u16) serialize_u32(u32) serialize_u64(u64)
         serialize_bool(bool) serialize_f32(f32) serialize_f64(f64) serialize_char(char)
         serialize_str(&str) serialize_bytes(&[u8]) serialize_none() serialize_unit()
         serialize_unit_struct(&'static str)
     }
 
+    /// A version with a narrower type can read the number for as long as it fits.
+    fn serialize_i128(mut self, value: i128) -> Result<(), Error> {
+        match (i64::try_from(value), u64::try_from(value)) {
+            (Ok(value), _) => self.serialize_i64(value),
+            (_, Ok(value)) => self.serialize_u64(value),
+            _ => self.plain().serialize_i128(value),
+        }
+    }
+
+    fn serialize_u128(mut self, value: u128) -> Result<(), Error> {
+        match u64::try_from(value) {
+            Ok(value) => self.serialize_u64(value),
+            Err(_) => self.plain().serialize_u128(value),
+        }
+    }
+
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Error> {
-        let at = self.writer.bytes.len();
+        let start = self.writer.position();
         self.writer.value(value)?;
-        if matches!(self.writer.bytes.get(at), Some(&(NIL | SOME))) {
-            self.writer.insert(at, &[SOME]);
+        if matches!(self.writer.bytes.get(start.at), Some(&(NIL | SOME))) {
+            self.writer.insert(start, &[SOME]);
             self.writer.has_marks = true;
         }
         Ok(())
@@ -335,3 +403,7 @@ crate::service::fingerprint::serialize_parts!(());
 
 /// The defaults of further fields are not looked for.
 const SAMPLED_FIELDS: usize = 1024;
+/// A longer value never counts as a default.
+pub const DEFAULT_BYTES: usize = 4096;
+/// The most names in the place of an error.
+const SHOWN_NAMES: usize = 8;

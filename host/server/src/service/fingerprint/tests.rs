@@ -117,7 +117,7 @@ fn two_builds_are_compared_unless_their_states_show_different_types() {
         fn of(limit: impl Serialize, build: u64) -> Digest {
             let state = State { limit };
             let (shape, outline) = outline(&state).unwrap();
-            Digest { value: digest(&state), build, shape, outline: Some(outline) }
+            Digest { value: digest(&state), build, shape, outline: Some(outline), restored: None }
         }
         of(one, 1).differs_from(of(other, 2))
     }

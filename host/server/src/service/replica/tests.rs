@@ -19,6 +19,7 @@ struct New {
 
 impl Service for Applied {
     const NAME: &str = "applied";
+    const RETIRED_FIELDS: &[&str] = &["owner", "state.owner"];
     type Command = Old;
     type Response = ();
 
@@ -28,16 +29,24 @@ impl Service for Applied {
 }
 
 #[test]
-fn only_a_command_of_the_earlier_version_may_lose_what_it_always_could() {
+fn a_command_of_any_version_may_lose_precision_but_no_field() {
     let mut replica = Replica::new(Applied::default());
     let mut apply = |bytes: &[u8]| replica.apply_command(0, bytes).map(drop);
     let earlier = |tag| rmp_serde::to_vec_named(&New { weight: 0.1, tag }).unwrap();
-    let current = encoding::encode_command(&New { weight: 0.1, tag: None }).unwrap().bytes;
-    assert_eq!(apply(&earlier(None)), Ok(()));
-    assert!(apply(&earlier(Some(1))).unwrap_err().contains("unknown field `tag`"));
-    assert!(apply(&current).unwrap_err().contains("a value in `weight` would change"));
-    assert_eq!(replica.state.0, 1);
-    let warning =
-        "drops data from a command that coracle 0.1.0 wrote: a value in `weight` would change";
-    assert_eq!(Vec::from_iter(replica.warnings), [warning]);
+    let current = |tag| encoding::encode(&New { weight: 0.1, tag }, COMMAND, [0; 4]).unwrap().bytes;
+    for (narrowed, tagged) in [(earlier(None), earlier(Some(1))), (current(None), current(Some(1)))]
+    {
+        assert_eq!(apply(&narrowed), Ok(()));
+        assert!(apply(&tagged).unwrap_err().contains("unknown field `tag`, at `command.tag`"));
+    }
+    assert_eq!(replica.state.0, 2);
+    assert!(has_warned(
+        "the service \"applied\" reads a value in `command.weight` back differently"
+    ));
+    assert!(has_warned("the service \"applied\" retires every field named `owner`"));
+    assert!(!has_warned("the service \"applied\" retires every field named `state"));
+}
+
+fn has_warned(start: &str) -> bool {
+    warnings::LOGGED.lock().unwrap().iter().any(|text| text.starts_with(start))
 }

@@ -53,6 +53,31 @@ fn a_task_runs_only_while_its_member_leads() {
 }
 
 #[test]
+fn a_leadership_begins_once_the_log_is_applied() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Count(u32);
+    impl Service for Count {
+        const NAME: &str = "count";
+        type Command = ();
+        type Response = ();
+        fn apply(&mut self, (): ()) {
+            thread::sleep(Duration::from_millis(1));
+            self.0 += 1;
+        }
+    }
+    let site = Site::new::<2>();
+    let nodes = site.start::<Count, 2>();
+    let sent: Vec<_> = (0..300).map(|_| nodes[0].command(())).collect();
+    sent.into_iter().for_each(|it| it.wait().unwrap());
+    nodes.iter().for_each(|node| node.handle().kill());
+    nodes.iter().for_each(|node| _ = node.wait().unwrap());
+    let _second = site.member::<Count>(2).never_lead().start().unwrap();
+    let first = site.member::<Count>(1).start().unwrap();
+    first.leadership().wait().unwrap();
+    assert_eq!(first.read_local(|count| count.0).wait(), Ok(300));
+}
+
+#[test]
 fn a_handle_adds_promotes_and_removes_members() {
     let (site, [port]) = (Site::new::<1>(), ports());
     let [first] = site.start::<Jobs, 1>();

@@ -1,6 +1,7 @@
 //! Snapshots that cannot be read back, and the thread that writes them.
 
 use std::sync::{Arc, Mutex};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use coracle_server::service::recover;
 
@@ -61,6 +62,60 @@ fn a_service_keeps_its_log_if_a_snapshot_cannot_be_read_back() {
     let why = refusal(recover(site.path().join("1"), Skipping::default()));
     assert!(why.contains("missing field `failed`"), "{why}");
     assert_eq!(start().read(|it| it.sum).wait(), Ok(HALF_A_LOG));
+}
+
+/// A time before 1970 cannot be encoded.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Births {
+    earliest: Option<SystemTime>,
+    count: u64,
+}
+
+impl Service for Births {
+    const NAME: &str = "births";
+    type Command = Option<i8>;
+    type Response = u64;
+
+    fn apply(&mut self, sign: Option<i8>) -> u64 {
+        if let Some(sign) = sign {
+            self.earliest = (sign < 0).then(|| UNIX_EPOCH - PATIENCE);
+        }
+        self.count += 1;
+        self.count
+    }
+}
+
+#[test]
+fn a_cluster_without_snapshots_takes_commands_until_one_removes_the_cause() {
+    let site = Site::new::<3>();
+    let start = || {
+        [1, 2, 3].map(|id| site.member::<Births>(id).log(LOG_BYTES, LOG_ENTRIES).start().unwrap())
+    };
+    let is_raised = |node: &ServiceHandle<Births>| {
+        warnings(node.status().wait().unwrap()).contains(&"bad_snapshot")
+    };
+    let is_noted = |id: u32| site.path().join(format!("{id}/overflow")).exists();
+    let mut count = 0;
+    let mut send = |node: &ServiceHandle<Births>, sign| {
+        count += 1;
+        assert_eq!(node.command(sign).wait(), Ok(count));
+    };
+    let mut nodes = start();
+    send(&nodes[0], Some(-1));
+    for _ in 0..2 {
+        (0..3 * LOG_ENTRIES).for_each(|_| send(&nodes[0], None));
+        until("all raise the alarm", || nodes.iter().all(is_raised));
+        nodes.iter().for_each(|node| node.handle().kill());
+        nodes.iter().for_each(|node| _ = node.wait().unwrap());
+        nodes = start();
+    }
+    assert!([1, 2, 3].map(is_noted).contains(&true));
+    send(&nodes[0], Some(1));
+    until("all have a snapshot", || {
+        !nodes.iter().any(is_raised) && [1, 2, 3].map(is_noted) == [false; 3]
+    });
+    nodes.into_iter().for_each(|node| _ = node.stop().unwrap());
+    send(&start()[0], None);
 }
 
 #[test]

@@ -1,0 +1,125 @@
+//! Sends a member a command that it is asked about, and collects the parts there.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+
+use crate::guards::probe::{Probe, Probed, Sampled};
+use crate::inquiry::{BRIEFLY, Inquiries};
+
+/// The long commands that are arriving, the oldest first.
+#[derive(Default)]
+pub struct Samples(VecDeque<Sample>);
+
+struct Sample {
+    checksum: u32,
+    bytes: Vec<u8>,
+    has: Vec<bool>,
+    missing: usize,
+}
+
+impl Samples {
+    /// Takes a part, in any order. Returns the command once it is whole.
+    pub fn add(
+        &mut self,
+        checksum: u32,
+        length: usize,
+        offset: usize,
+        part: &[u8],
+    ) -> Option<Vec<u8>> {
+        let is_part = offset.is_multiple_of(PART_BYTES)
+            && offset < length
+            && part.len() == PART_BYTES.min(length - offset);
+        if !is_part || length > SAMPLE_BYTES {
+            return None;
+        }
+        if part.len() == length {
+            return Some(part.to_vec());
+        }
+        let known =
+            self.0.iter().position(|it| (it.checksum, it.bytes.len()) == (checksum, length));
+        let place = known.unwrap_or_else(|| self.begin(checksum, length));
+        let sample = &mut self.0[place];
+        sample.bytes[offset..][..part.len()].copy_from_slice(part);
+        sample.missing -=
+            usize::from(!std::mem::replace(&mut sample.has[offset / PART_BYTES], true));
+        // It stays, in case the answer is lost.
+        (sample.missing == 0).then(|| sample.bytes.clone())
+    }
+
+    fn begin(&mut self, checksum: u32, length: usize) -> usize {
+        let held = |all: &VecDeque<Sample>| all.iter().map(|it| it.bytes.len()).sum::<usize>();
+        while self.0.len() > 2 * CHECKS || !self.0.is_empty() && held(&self.0) + length > KEPT_BYTES
+        {
+            let spare = self.0.iter().position(|it| it.missing == 0);
+            self.0.remove(spare.unwrap_or(0));
+        }
+        let missing = length.div_ceil(PART_BYTES);
+        self.0.push_back(Sample {
+            checksum,
+            bytes: vec![0; length],
+            has: vec![false; missing],
+            missing,
+        });
+        self.0.len() - 1
+    }
+}
+
+/// Asks a member whether it understands a command. `None` if it does not answer.
+pub async fn ask(
+    inquiries: &Inquiries,
+    address: SocketAddr,
+    command: &[u8],
+) -> Option<Result<(), String>> {
+    let (checksum, length) = (crc32fast::hash(command), command.len());
+    // Versions up to 0.1.1 drop the parts after one that is lost or late, so those are sent again.
+    for window in [WINDOW, WINDOW, 1] {
+        let parts = (0..).step_by(PART_BYTES).zip(command.chunks(PART_BYTES));
+        let mut probes = parts.map(|(offset, part)| {
+            inquiries.probe(&[address], Probe::Sample { checksum, length, offset, part }, BRIEFLY)
+        });
+        let mut in_flight: VecDeque<_> = probes.by_ref().take(window).collect();
+        while let Some(probe) = in_flight.pop_front() {
+            match probe.await {
+                Probed::Answer(Sampled::Incomplete) => in_flight.extend(probes.next()),
+                Probed::Answer(Sampled::Decodes) => return Some(Ok(())),
+                Probed::Answer(Sampled::Fails(why)) => return Some(Err(why)),
+                Probed::Unsupported => return Some(Err("it does not run a `Service`".to_owned())),
+                Probed::Silent => return None,
+            }
+        }
+    }
+    None
+}
+
+/// The datagrams that a check of this command has in flight to one member.
+pub fn in_flight(command: &[u8]) -> usize {
+    command.len().div_ceil(PART_BYTES).clamp(1, WINDOW)
+}
+
+pub const PART_BYTES: usize = 1000;
+/// The datagrams that all checks together have in flight to one member, which its socket must hold.
+pub const CHECKS: usize = 96;
+const WINDOW: usize = 64;
+const SAMPLE_BYTES: usize = 64 << 20;
+/// Older samples are dropped to stay below this.
+const KEPT_BYTES: usize = 8 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_parts_of_several_commands_arrive_in_any_order() {
+        let (mut samples, long) =
+            (Samples::default(), Vec::from_iter((0..=255).cycle().take(2500)));
+        let mut add = |checksum, offset: usize| {
+            samples.add(checksum, 2500, offset, &long[offset..(offset + PART_BYTES).min(2500)])
+        };
+        for (checksum, offset) in [(1, 2000), (2, 0), (1, 0), (1, 0), (1, 500), (2, 1000)] {
+            assert_eq!(add(checksum, offset), None);
+        }
+        assert_eq!(add(1, 1000).as_ref(), Some(&long));
+        assert_eq!(add(2, 2000).as_ref(), Some(&long));
+        assert_eq!(samples.add(3, usize::MAX, 0, &long[..PART_BYTES]), None);
+    }
+}

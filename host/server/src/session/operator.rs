@@ -1,0 +1,123 @@
+//! An operator's requests through a member's own handle.
+
+use std::fmt;
+use std::thread;
+
+use coracle::{Change, LogSize, NodeId, RoleName, Sizes};
+
+use super::Session;
+use crate::address::{any_address, encode, from_here, place, server};
+use crate::failure::Failure;
+use crate::guards::name::Called;
+use crate::handle::Handle;
+use crate::handle::pending::Pending;
+use crate::handle::request::Contact;
+use crate::limits::DATAGRAM_BYTES;
+use crate::platform::ThreadMachine;
+
+impl<M: ThreadMachine> Handle<M> {
+    /// Hands the leadership to this member, or to the most up-to-date one, and returns the new leader.
+    pub fn transfer(&self, to: Option<u32>) -> Pending<u32> {
+        self.operate(move |session, _| session.transfer(to.map(NodeId)).map(|id| id.0))
+    }
+
+    /// Adds the node at this address, which [waits to be added](crate::Server::wait_to_be_added). A
+    /// voter gets its vote once it has caught up.
+    pub fn add_member(&self, address: impl Into<String>, is_voter: bool) -> Pending<()> {
+        let address = address.into();
+        self.operate(move |session, ours| {
+            let address = any_address(&address).map_err(refused)?;
+            let mut newcomer = session.with_servers(&[server(address)]).map_err(refused)?;
+            let status = newcomer.status_of_any().map_err(Failure::without_effect)?;
+            let id = status.member.id;
+            if status.role != RoleName::Blank {
+                return Err(refused(format!(
+                    "node {id} at {address} belongs to a cluster already"
+                )));
+            }
+            let list = session.members()?;
+            list.check_place(id, address).map_err(Failure::Refused)?;
+            let sizes = if status.witness.is_some_and(|it| it.is_witness) {
+                session.check_knows_witnesses(&list)?;
+                Sizes::witness(DATAGRAM_BYTES)
+            } else {
+                if let Some(name) = newcomer.ask_name().filter(|it| it.as_deref() != ours) {
+                    let (theirs, ours) = (Called(name.as_deref()), Called(ours));
+                    return Err(refused(format!(
+                        "node {id} runs {theirs}, and this cluster {ours}"
+                    )));
+                }
+                let (bytes, entries) = (status.log_capacity, status.limits.log_entries.bound);
+                Sizes {
+                    datagram: DATAGRAM_BYTES,
+                    log: LogSize::new(bytes as usize, entries as usize),
+                }
+            };
+            let (member, address) = (status.member, encode(address));
+            session.change_members(Change::Add { member, sizes, address, is_voter }).map(drop)
+        })
+    }
+
+    /// Removes a member, which then ends.
+    pub fn remove_member(&self, id: u32) -> Pending<()> {
+        self.change_members(Change::Remove(NodeId(id)))
+    }
+
+    /// Gives a member a vote, or takes it away.
+    pub fn set_voter(&self, id: u32, is_voter: bool) -> Pending<()> {
+        let change = if is_voter { Change::Promote } else { Change::Demote };
+        self.change_members(change(NodeId(id)))
+    }
+
+    /// Has every member take a snapshot, and drop all commands that finished before this call. No
+    /// restart and no new member applies them again, so their code can be removed.
+    ///
+    /// It waits for as long as snapshots are being written. It fails with [`Failure::Unknown`] if a
+    /// member is down or cannot take one, and may then be repeated.
+    pub fn compact(&self) -> Pending<()> {
+        let applied = self.begin_read_node(|node| node.raft().applied());
+        self.operate(move |session, _| session.compact(applied.wait()?))
+    }
+
+    fn change_members(&self, change: Change) -> Pending<()> {
+        self.operate(move |session, _| session.change_members(change).map(drop))
+    }
+
+    /// Runs an operator's request as `coracle member` would, on a thread of its own.
+    fn operate<T: Send + 'static>(
+        &self,
+        request: impl FnOnce(&mut Session, Option<&str>) -> Result<T, Failure> + Send + 'static,
+    ) -> Pending<T> {
+        let (promise, pending) = self.pending(Failure::Unknown);
+        let contact = self.contact();
+        let operate = move || {
+            let Contact { view, listen, keys, name, patience } = contact.wait()?;
+            let others = view.members.iter().filter(|it| it.member.id != view.member.id);
+            let mut servers = vec![server(from_here(listen))];
+            for address in others.filter_map(|it| place(&it.address)) {
+                if servers.iter().all(|it| it.address != address) {
+                    servers.push(server(address));
+                }
+            }
+            let session = match &keys {
+                Some(keys) => Session::sealed(&servers, keys),
+                None => Session::new(&servers),
+            };
+            let (mut session, name) = (session.map_err(refused)?, name.as_deref());
+            if let Some(name) = name {
+                session = session.named(name);
+            }
+            session.limits.write = session.limits.write.max(patience);
+            request(&mut session, name)
+        };
+        let thread = thread::Builder::new().name("operator".to_owned());
+        match thread.spawn(move || promise.keep(operate())) {
+            Ok(_) => pending,
+            Err(error) => Pending::ready(Err(refused(error))),
+        }
+    }
+}
+
+fn refused(why: impl fmt::Display) -> Failure {
+    Failure::Refused(why.to_string())
+}
