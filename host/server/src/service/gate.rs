@@ -98,11 +98,10 @@ impl<S: Service> Gate<Replica<S>> for ServiceGate {
     }
 
     fn on_sample(&mut self, checksum: u32, length: usize, offset: usize, part: &[u8]) -> Sampled {
-        let Some(bytes) = self.samples.add(checksum, length, offset, part) else {
-            return Sampled::Incomplete;
-        };
-        Replica::<S>::understands(&bytes)
-            .map_or_else(|why| Sampled::Fails(shorten(why)), |_| Sampled::Decodes)
+        self.samples.add((checksum, length), offset, part, |bytes| {
+            Replica::<S>::understands(bytes)
+                .map_or_else(|why| Sampled::Fails(shorten(why)), |_| Sampled::Decodes)
+        })
     }
 
     fn other_builds(&self, node: &HostNode<Replica<S>>) -> Vec<NodeId> {

@@ -11,42 +11,46 @@ use crate::inquiry::{BRIEFLY, Inquiries};
 pub struct Samples(VecDeque<Sample>);
 
 struct Sample {
-    checksum: u32,
+    /// The checksum and the length.
+    id: (u32, usize),
     bytes: Vec<u8>,
     has: Vec<bool>,
     missing: usize,
+    /// It stays, for parts that are sent again.
+    answer: Sampled,
 }
 
 impl Samples {
-    /// Takes a part, in any order. Returns the command once it is whole.
+    /// Takes a part, in any order. `judge` sees the command once it is whole.
     pub fn add(
         &mut self,
-        checksum: u32,
-        length: usize,
+        id @ (_, length): (u32, usize),
         offset: usize,
         part: &[u8],
-    ) -> Option<Vec<u8>> {
+        judge: impl FnOnce(&[u8]) -> Sampled,
+    ) -> Sampled {
         let is_part = offset.is_multiple_of(PART_BYTES)
             && offset < length
             && part.len() == PART_BYTES.min(length - offset);
         if !is_part || length > SAMPLE_BYTES {
-            return None;
+            return Sampled::Incomplete;
         }
         if part.len() == length {
-            return Some(part.to_vec());
+            return judge(part);
         }
-        let known =
-            self.0.iter().position(|it| (it.checksum, it.bytes.len()) == (checksum, length));
-        let place = known.unwrap_or_else(|| self.begin(checksum, length));
+        let place = self.0.iter().position(|it| it.id == id).unwrap_or_else(|| self.begin(id));
         let sample = &mut self.0[place];
-        sample.bytes[offset..][..part.len()].copy_from_slice(part);
-        sample.missing -=
-            usize::from(!std::mem::replace(&mut sample.has[offset / PART_BYTES], true));
-        // It stays, in case the answer is lost.
-        (sample.missing == 0).then(|| sample.bytes.clone())
+        if !std::mem::replace(&mut sample.has[offset / PART_BYTES], true) {
+            sample.bytes[offset..][..part.len()].copy_from_slice(part);
+            sample.missing -= 1;
+            if sample.missing == 0 {
+                sample.answer = judge(&std::mem::take(&mut sample.bytes));
+            }
+        }
+        sample.answer.clone()
     }
 
-    fn begin(&mut self, checksum: u32, length: usize) -> usize {
+    fn begin(&mut self, id @ (_, length): (u32, usize)) -> usize {
         let held = |all: &VecDeque<Sample>| all.iter().map(|it| it.bytes.len()).sum::<usize>();
         while self.0.len() > 2 * CHECKS || !self.0.is_empty() && held(&self.0) + length > KEPT_BYTES
         {
@@ -54,12 +58,8 @@ impl Samples {
             self.0.remove(spare.unwrap_or(0));
         }
         let missing = length.div_ceil(PART_BYTES);
-        self.0.push_back(Sample {
-            checksum,
-            bytes: vec![0; length],
-            has: vec![false; missing],
-            missing,
-        });
+        let (bytes, has) = (vec![0; length], vec![false; missing]);
+        self.0.push_back(Sample { id, bytes, has, missing, answer: Sampled::Incomplete });
         self.0.len() - 1
     }
 }
@@ -111,15 +111,21 @@ mod tests {
     #[test]
     fn the_parts_of_several_commands_arrive_in_any_order() {
         let (mut samples, long) =
-            (Samples::default(), Vec::from_iter((0..=255).cycle().take(2500)));
-        let mut add = |checksum, offset: usize| {
-            samples.add(checksum, 2500, offset, &long[offset..(offset + PART_BYTES).min(2500)])
+            (Samples::default(), Vec::from_iter((0..=255_u8).cycle().take(2500)));
+        let mut add = |checksum: u32, offset: usize| {
+            let part = &long[offset..(offset + PART_BYTES).min(2500)];
+            samples.add((checksum, 2500), offset, part, |whole| {
+                assert_eq!(whole, long);
+                Sampled::Decodes
+            })
         };
         for (checksum, offset) in [(1, 2000), (2, 0), (1, 0), (1, 0), (1, 500), (2, 1000)] {
-            assert_eq!(add(checksum, offset), None);
+            assert_eq!(add(checksum, offset), Sampled::Incomplete);
         }
-        assert_eq!(add(1, 1000).as_ref(), Some(&long));
-        assert_eq!(add(2, 2000).as_ref(), Some(&long));
-        assert_eq!(samples.add(3, usize::MAX, 0, &long[..PART_BYTES]), None);
+        for (checksum, offset) in [(1, 1000), (2, 2000), (1, 0)] {
+            assert_eq!(add(checksum, offset), Sampled::Decodes);
+        }
+        let huge = samples.add((3, usize::MAX), 0, &long[..PART_BYTES], |_| Sampled::Decodes);
+        assert_eq!(huge, Sampled::Incomplete);
     }
 }
