@@ -79,16 +79,7 @@ impl fmt::Display for Form {
         let Counters { elections, leaderships, heartbeats, .. } = &self.counters;
         writeln!(f, "terms         candidate in {elections}, leader in {leaderships}")?;
         writeln!(f, "heartbeats    {heartbeats} rounds sent")?;
-        if self.versions.is_empty() {
-            writeln!(f, "version       {}", self.version)?;
-        } else {
-            writeln!(f, "version       {}", self.versions)?;
-        }
-        if !self.other_builds.is_empty() {
-            let nodes = Vec::from_iter(self.other_builds.iter().map(|id| format!("node {id}")));
-            let nodes = nodes.join(", ");
-            writeln!(f, "builds        another on {nodes}: the leader asks about each command")?;
-        }
+        self.write_versions(f)?;
         if !self.peers.is_empty() {
             writeln!(f, "\n{PEERS}")?;
         }
@@ -98,6 +89,22 @@ impl fmt::Display for Form {
         f.write_str("\ncounters")?;
         for (name, count) in self.counters.iter() {
             write!(f, "\n  {name:<20} {count:>8}")?;
+        }
+        Ok(())
+    }
+}
+
+impl Form {
+    fn write_versions(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.versions.is_empty() {
+            writeln!(f, "version       {}", self.version)?;
+        } else {
+            writeln!(f, "version       {}", self.versions)?;
+        }
+        if !self.other_builds.is_empty() {
+            let nodes = Vec::from_iter(self.other_builds.iter().map(|id| format!("node {id}")));
+            let nodes = nodes.join(", ");
+            writeln!(f, "builds        another on {nodes}: the leader asks about each command")?;
         }
         Ok(())
     }
