@@ -192,7 +192,8 @@ fn an_operator_sees_who_holds_a_service_its_failover_and_a_witness() {
             "return document.getElementById({id:?}).innerText.includes({text:?})"
         ));
     };
-    shows("summary", "Warning: shop is running on machine-1");
+    shows("summary", "Warning: the service shop has no ready standby");
+    shows("details", "; shop is running on machine-1.");
     let _standby = serve(&second);
     shows("summary", "Healthy: shop is running on machine-1");
     shows("service-list", "machine-2: standby");
@@ -207,7 +208,8 @@ fn an_operator_sees_who_holds_a_service_its_failover_and_a_witness() {
 
     drop(agent);
     first.node = None;
-    shows("summary", ": shop is running on machine-2");
+    shows("summary", "Warning: node 1 (machine-1) does not answer (and ");
+    shows("details", "; shop is running on machine-2.");
     shows("service-list", "shop\trunning, healthy\tmachine-2");
     shows("failover-list", "shop: machine-1 → machine-2");
     shows("member-list", "machine-1 (node 1)\tvoter\tdown");

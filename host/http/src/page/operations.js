@@ -43,7 +43,9 @@ async function read(path) {
 function showHealth({ verdict, summary, problems, members, services, locks, store }) {
   names = new Map(members.map(({ id, name }) => [id, name]));
   const others = locks?.filter(({ name }) => !services?.some(({ service }) => name === SERVICE_LOCK + service));
-  setHeadline("operations", `${VERDICTS[verdict] ?? verdict}: ${activity(services, others)}`, `${capitalized(summary)}.`, verdict);
+  const doing = activity(services, others);
+  const [headline, details] = problems.length > 0 ? [worst(problems), `${summary}; ${doing}`] : [doing, summary];
+  setHeadline("operations", `${VERDICTS[verdict] ?? verdict}: ${headline}`, `${capitalized(details)}.`, verdict);
   find("problems").hidden = problems.length === 0;
   fill("problem-list", problems, problem);
   write(find("no-services"), services ? "No service is defined." : "The services cannot be read now.");
@@ -52,6 +54,13 @@ function showHealth({ verdict, summary, problems, members, services, locks, stor
   fill("lock-list", others ?? [], lock);
   fill("member-list", members, member);
   write(find("store"), store ? usage(store) : "");
+}
+
+/** Names the worst problem. Among equals, a member that is down is the likely cause of the others. */
+function worst(problems) {
+  const equals = problems.filter(({ severity }) => severity === problems[0].severity);
+  const { text } = equals.find(({ kind }) => kind === "member_down") ?? equals[0];
+  return text.replaceAll("`", "") + (problems.length > 1 ? ` (and ${problems.length - 1} more)` : "");
 }
 
 /** Says where the services run and who holds the locks, which need not be the Raft leader. */
