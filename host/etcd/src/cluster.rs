@@ -1,9 +1,10 @@
 //! The Cluster and Maintenance services.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle::{NodeId, Part};
+use coracle::{Member, NodeId, Part};
 use coracle_server::HostNode;
 use coracle_server::address::place;
 use coracle_store::{Change, Store, direct};
@@ -96,10 +97,16 @@ impl EtcdApi {
 }
 
 fn members(node: &HostNode<Store>, own_url: &str) -> Vec<ClusterMember> {
-    let listed = node.raft().configuration().members.iter().map(|member| {
+    let (own, all) = (node.raft().member().id, &node.raft().configuration().members);
+    let ip = |member: &Member| place(&member.address).map(|it| it.ip());
+    let here = all.iter().find(|member| member.member.id == own).and_then(ip);
+    let listed = all.iter().map(|member| {
         let id = member.member.id;
-        let is_own = id == node.raft().member().id;
-        let url = if is_own { Some(own_url.to_owned()) } else { url_of(node.machine(), id) };
+        let url = if id == own {
+            Some(own_url.to_owned())
+        } else {
+            url_of(node.machine(), id).filter(|url| leads_to(url, ip(member), here))
+        };
         ClusterMember {
             id: member_id(id),
             name: format!("{}-{id}", if member.is_witness() { "witness" } else { "node" }),
@@ -112,6 +119,17 @@ fn members(node: &HostNode<Store>, own_url: &str) -> Vec<ClusterMember> {
     // A member that is being replaced appears twice.
     members.dedup_by_key(|member| member.id);
     members
+}
+
+/// Whether a URL leads from the machine `here` to a member on the machine `there`. With a loopback
+/// address of another machine, clients would take this member's answers for that one's.
+fn leads_to(url: &str, there: Option<IpAddr>, here: Option<IpAddr>) -> bool {
+    let authority = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host);
+    let ip = host.trim_matches(['[', ']']).parse::<IpAddr>().map(|ip| ip.to_canonical());
+    let is_local = host.eq_ignore_ascii_case("localhost")
+        || ip.is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified());
+    !is_local || there.is_some_and(|there| there.is_loopback() || Some(there) == here)
 }
 
 fn status(node: &HostNode<Store>) -> StatusResponse {
@@ -146,3 +164,20 @@ fn url_key(id: NodeId) -> String {
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loopback_url_leads_only_to_members_on_this_machine() {
+        let leads = |url, there: &str| leads_to(url, there.parse().ok(), "10.0.0.1".parse().ok());
+        for url in ["https://127.0.0.1:2379", "http://[::1]:2379", "http://LocalHost:2379"] {
+            assert!(leads(url, "10.0.0.1") && leads(url, "127.0.0.2"), "{url}");
+            assert!(!leads(url, "10.0.0.2") && !leads(url, "unknown"), "{url}");
+        }
+        for url in ["https://10.0.0.2:2379", "http://db2:2379", "http://[fd00::2]:2379"] {
+            assert!(leads(url, "10.0.0.2") && leads(url, "unknown"), "{url}");
+        }
+    }
+}
