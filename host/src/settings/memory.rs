@@ -75,18 +75,29 @@ fn available_under(root: &Path) -> Option<u64> {
         else {
             continue;
         };
-        let (mount, file) = match controllers {
-            "" => ("sys/fs/cgroup", "memory.max"),
-            "memory" => ("sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+        let limits = match controllers {
+            "" => LIMITS_V2,
+            _ if controllers.split(',').any(|it| it == "memory") => LIMITS_V1,
             _ => continue,
         };
         // A container may see its own group as the top one.
-        let files = Path::new(group).ancestors().map(|it| Path::new(mount).join(it).join(file));
-        least = files.filter_map(|file| read(&file)?.trim().parse().ok()).fold(least, u64::min);
+        for folder in Path::new(group).ancestors() {
+            let folder = Path::new("sys/fs/cgroup").join(controllers).join(folder);
+            let limit = |(file, label): &(&str, &str)| {
+                let text = read(&folder.join(file))?;
+                text.lines().find_map(|line| line.strip_prefix(label))?.trim().parse().ok()
+            };
+            least = limits.iter().filter_map(limit).fold(least, u64::min);
+        }
     }
     Some(least)
 }
 
+/// The files of a control group that state a limit, and the label before it.
+const LIMITS_V2: &[(&str, &str)] = &[("memory.max", "")];
+/// The second includes the groups above, even those that a container cannot see.
+const LIMITS_V1: &[(&str, &str)] =
+    &[("memory.limit_in_bytes", ""), ("memory.stat", "hierarchical_memory_limit ")];
 const INTERVAL: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
@@ -121,6 +132,14 @@ mod tests {
         let groups = "5:cpu,cpuacct:/other\n4:memory:/docker/1\n0::/";
         assert_eq!(with(groups, &[("memory/docker/1/memory.limit_in_bytes", "600")]), Some(600));
         assert_eq!(with(groups, &[("memory/memory.limit_in_bytes", "400")]), Some(400));
+    }
+
+    #[test]
+    fn a_limit_above_the_groups_that_a_container_sees_counts() {
+        let statistics = "cache 5\nhierarchical_memory_limit 300\nhierarchical_memsw_limit 200";
+        let own = ("memory/memory.limit_in_bytes", "9223372036854771712");
+        assert_eq!(with("4:memory:/", &[own, ("memory/memory.stat", statistics)]), Some(300));
+        assert_eq!(with("4:cpu,memory:/a", &[("cpu,memory/a/memory.stat", statistics)]), Some(300));
     }
 
     #[test]
