@@ -212,8 +212,16 @@ fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
     if host.is_empty() {
         return Ok(vec![loopback(port)]);
     }
-    let later = |error| Error::new(ErrorKind::AddrNotAvailable, format!("{}: {error}", bare(name)));
+    let later = |error| not_found(name, &error, cfg!(target_env = "musl"));
     Ok(format!("{host}:{port}").to_socket_addrs().map_err(later)?.collect())
+}
+
+/// musl has its own resolver, so a name may fail here that other programs on this machine find.
+fn not_found(name: &str, error: &Error, is_musl: bool) -> Error {
+    let hint = " (this static program ignores nsswitch.conf, and with it mDNS: the name must be in \
+                /etc/hosts or DNS)";
+    let why = format!("{}: {error}{}", bare(name), if is_musl { hint } else { "" });
+    Error::new(ErrorKind::AddrNotAvailable, why)
 }
 
 /// The servers on these ports of this machine, in the family in which they answer.
@@ -309,6 +317,17 @@ mod tests {
     use std::net::UdpSocket;
 
     use super::*;
+
+    #[test]
+    fn a_static_program_says_where_it_looks_for_names() {
+        let said =
+            |is_musl| not_found("a.local:7", &Error::other("Try again"), is_musl).to_string();
+        assert_eq!(said(false), "a.local:7: Try again");
+        assert!(
+            said(true)
+                .starts_with("a.local:7: Try again (this static program ignores nsswitch.conf")
+        );
+    }
 
     #[test]
     fn an_address_is_read_as_it_was_written() {
