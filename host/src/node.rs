@@ -11,6 +11,8 @@ pub mod http;
 #[cfg(feature = "http")]
 mod integer;
 #[cfg(feature = "http")]
+mod late;
+#[cfg(feature = "http")]
 pub mod live;
 mod members;
 
@@ -25,7 +27,7 @@ use std::time::Duration;
 
 use coracle::{StateMachine, Timing};
 #[cfg(feature = "http")]
-use coracle_http::{Gateway, Tap};
+use coracle_http::Tap;
 use coracle_machines::store::{Query, Response};
 use coracle_server::address::address_like;
 use coracle_server::{End, Failure, Handle, Roster, Server, ThreadMachine, Traffic};
@@ -147,11 +149,14 @@ impl<M: ThreadMachine> Opened<M> {
         &self,
         arguments: &NodeArguments,
         member: Option<Member>,
-    ) -> io::Result<Option<Gateway>> {
+    ) -> io::Result<late::Listener> {
         let Self { steps, roster, tap, .. } = self;
-        let node = || live::Node::new(roster, member, steps.traffic().clone(), tap.clone());
-        let staleness = Some(steps.staleness().clone());
-        arguments.http.start(staleness, arguments.listeners(), || Arc::new(node()))
+        let node = Arc::new(live::Node::new(roster, member, steps.traffic().clone(), tap.clone()));
+        let (http, staleness) = (arguments.http.clone(), steps.staleness().clone());
+        let listeners = arguments.listeners();
+        late::Listener::start("--http", arguments.is_service(), move || {
+            http.start(Some(staleness.clone()), listeners, || Arc::<live::Node>::clone(&node))
+        })
     }
 }
 

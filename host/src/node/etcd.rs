@@ -7,17 +7,18 @@ use std::time::Duration;
 use clap::Args;
 use coracle::Timing;
 use coracle_etcd::Options;
-use coracle_http::Gateway;
+use coracle_http::{Gateway, Settings};
 use coracle_server::{Roster, Span};
 use coracle_store::Store;
 use log::warn;
 
 use super::NodeArguments;
+use super::late::Listener;
 use crate::node::http::{HttpArguments, LISTENERS, ending_with_the_node};
 use crate::os;
 
 /// The address of etcd's API.
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub struct EtcdArguments {
     /// Serve etcd's v3 API, over gRPC and JSON, at this address
     ///
@@ -68,38 +69,42 @@ pub fn start(
     steps: &os::Steps<Store>,
     roster: &Roster,
     timing: Timing,
-) -> io::Result<Option<Gateway>> {
-    let EtcdArguments { etcd: Some(address), etcd_url, etcd_progress, etcd_large } =
-        &arguments.etcd
-    else {
-        return Ok(None);
-    };
-    let staleness = Some(steps.staleness().clone());
-    let settings = arguments.http.settings("--etcd", address, staleness, arguments.listeners())?;
-    let url = if let Some(url) = etcd_url {
-        url.clone()
-    } else {
-        let node = arguments.advertised(roster)?.or_else(|| specific(roster.listen));
-        let named = if specific(settings.listen).is_some() { Some(address.clone()) } else { node };
-        let named = named.ok_or_else(|| {
-            let why = "clients need this node's address: add --etcd-url URL";
-            io::Error::other(format!("--etcd {address}: {why}"))
+) -> io::Result<Listener> {
+    let (etcd, http) = (arguments.etcd.clone(), arguments.http.clone());
+    let (member, staleness) = (steps.handle(), steps.staleness().clone());
+    let (listeners, listen) = (arguments.listeners(), roster.listen);
+    let node = arguments.advertised(roster)?.or_else(|| specific(listen));
+    Listener::start("--etcd", arguments.is_service(), move || {
+        let Some(address) = &etcd.etcd else { return Ok(None) };
+        let settings = http.settings("--etcd", address, Some(staleness.clone()), listeners)?;
+        let url =
+            etcd.etcd_url.clone().map_or_else(|| url(address, &settings, node.as_deref()), Ok)?;
+        if etcd.etcd_url.is_none()
+            && settings.listen.ip().is_loopback()
+            && !listen.ip().is_loopback()
+        {
+            warn!("etcd's member list names {url}, which clients on other machines cannot reach");
+        }
+        let mut options = Options::new(url, Duration::from_micros(timing.election_max.0));
+        options.progress_interval = etcd.etcd_progress.unwrap_or(options.progress_interval);
+        options.raises_level = etcd.etcd_large;
+        let gateway = coracle_etcd::start(&settings, member.clone(), options).map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot serve etcd's API: {error}"))
         })?;
-        let host = named.trim().rsplit_once(':').map_or(&*named, |(host, _)| host);
-        let scheme = if settings.certificate.is_some() { "https" } else { "http" };
-        format!("{scheme}://{host}:{}", settings.listen.port())
-    };
-    if etcd_url.is_none() && settings.listen.ip().is_loopback() && !roster.listen.ip().is_loopback()
-    {
-        warn!("etcd's member list names {url}, which clients on other machines cannot reach");
-    }
-    let mut options = Options::new(url, Duration::from_micros(timing.election_max.0));
-    options.progress_interval = etcd_progress.unwrap_or(options.progress_interval);
-    options.raises_level = *etcd_large;
-    let gateway = coracle_etcd::start(&settings, steps.handle(), options).map_err(|error| {
-        io::Error::new(error.kind(), format!("cannot serve etcd's API: {error}"))
+        Ok(Some(ending_with_the_node(gateway)))
+    })
+}
+
+/// The URL of the API at `address`. For a wildcard, it has the host of the `node`.
+fn url(address: &str, settings: &Settings, node: Option<&str>) -> io::Result<String> {
+    let named = if specific(settings.listen).is_some() { Some(address) } else { node };
+    let named = named.ok_or_else(|| {
+        let why = "clients need this node's address: add --etcd-url URL";
+        io::Error::other(format!("--etcd {address}: {why}"))
     })?;
-    Ok(Some(ending_with_the_node(gateway)))
+    let host = named.trim().rsplit_once(':').map_or(named, |(host, _)| host);
+    let scheme = if settings.certificate.is_some() { "https" } else { "http" };
+    Ok(format!("{scheme}://{host}:{}", settings.listen.port()))
 }
 
 /// Requires a port, since other addresses default to that of the nodes.

@@ -16,7 +16,7 @@ use crate::settings::key;
 use crate::settings::servers::look_up_one;
 
 /// The gateway's address and access control.
-#[derive(Args)]
+#[derive(Args, Clone)]
 #[command(group(ArgGroup::new(LISTENERS).multiple(true)))]
 pub struct HttpArguments {
     /// Serve the store, members, metrics and the live page at this address
