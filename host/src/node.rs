@@ -15,6 +15,7 @@ mod late;
 #[cfg(feature = "http")]
 pub mod live;
 mod members;
+mod unformed;
 
 pub use arguments::NodeArguments;
 
@@ -182,7 +183,7 @@ fn open<M: ThreadMachine>(
     }
     #[cfg(feature = "http")]
     let tap = Tap::default();
-    let steps = once_it_is_there(arguments, || {
+    let configured = || {
         let mut server =
             server().roster(roster.clone()).timing(timing).patience(arguments.patience());
         // The program that controls a node never forgets its directory.
@@ -203,8 +204,14 @@ fn open<M: ThreadMachine>(
         if let Some(keys) = key::keys() {
             server = server.keys(keys.clone());
         }
-        os::open_member(server, socket.try_clone()?, faults.clone())
-    })?;
+        server
+    };
+    let open = |server| os::open_member(server, socket.try_clone()?, faults.clone());
+    if let Some(file) = unformed::file_of(arguments) {
+        let steps = once_it_is_there(arguments, || open(configured().wait_to_be_added()))?;
+        unformed::await_cluster(file, steps, tell_manager)?;
+    }
+    let steps = once_it_is_there(arguments, || open(configured()))?;
     if let Some(path) = arguments.data_dir().filter(|it| !arguments.is_witness() && is_public(it)) {
         warn!(
             "every user can read the store in {0}; to prevent that, run chmod o-rwx {0}",
@@ -212,8 +219,7 @@ fn open<M: ThreadMachine>(
         );
     }
     arguments.file.iter().flat_map(|file| file.tilde_warnings()).for_each(|it| warn!("{it}"));
-    if let Some(file) = arguments.file.filter(|file| arguments.data_dir() == Some(&*file.data_dir))
-    {
+    if let Some(file) = arguments.own_file() {
         members::follow(file, &steps.handle(), Duration::from_micros(timing.heartbeat.0))?;
     }
     Ok(Some(Opened {

@@ -9,6 +9,7 @@ mod aside;
 #[cfg(feature = "http")]
 pub mod certificates;
 pub mod config;
+mod from_config;
 pub mod init;
 pub mod invitation;
 pub mod join;
@@ -21,6 +22,7 @@ mod unit;
 
 use std::fs;
 use std::io;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -38,10 +40,13 @@ pub struct MachineArguments {
     /// Name of this machine [default: its host name]
     #[arg(long, value_parser = parse_name)]
     name: Option<String>,
-    /// Address at which the other machines reach this one; the default port is 9000 [default:
-    /// detected]
+    /// Address or host name at which the other machines reach this one; the default port is 9000
+    /// [default: detected]
     #[arg(long, value_name = "HOST:PORT", value_parser = address::parse)]
     address: Option<address::Wanted>,
+    /// Address to listen on, if a router forwards --address to it (NAT); :PORT means all interfaces
+    #[arg(long, value_name = "HOST:PORT", value_parser = address::parse, requires = "address")]
+    listen: Option<address::Wanted>,
     /// Directory for the node's data [default: /var/lib/coracle/node; ~/.local/state/coracle/node
     /// if not root]
     #[arg(long, value_name = "DIR")]
@@ -73,6 +78,11 @@ impl MachineArguments {
         }
     }
 
+    /// Binds this machine's address. `server` is one of the cluster to join.
+    fn bind(&self, server: Option<SocketAddr>) -> io::Result<address::Bound> {
+        self.address.clone().unwrap_or_default().bind(self.listen.as_ref(), server)
+    }
+
     fn timeout(&self) -> Duration {
         self.timeout.map_or(TIMEOUT, Duration::from)
     }
@@ -84,10 +94,13 @@ impl MachineArguments {
             io::Error::other(format!("{path} exists, but has no `name`: move it away first"))
         })?;
         let data_dir = self.data_dir.as_ref().map(std::path::absolute).transpose()?;
+        let listen = file.option("listen").unwrap_or(&own.address);
         let (what, option) = if self.name.as_ref().is_some_and(|name| *name != own.name) {
             (format!("the name {}", own.name), "--name")
         } else if self.address.as_ref().is_some_and(|wanted| !wanted.is(&own.address)) {
             (format!("the address {}", own.address), "--address, or change that under [machines]")
+        } else if self.listen.as_ref().is_some_and(|wanted| !wanted.is(listen)) {
+            (format!("a node that listens on {listen}"), "--listen, or change that under [node]")
         } else if data_dir.is_some_and(|directory| directory != file.data_dir) {
             (format!("the data directory {}", file.data_dir.display()), "--data-dir")
         } else {

@@ -213,6 +213,16 @@ impl NodeArguments {
         self.storage.data_dir.as_deref()
     }
 
+    /// The configuration file, if the node has its data directory.
+    pub fn own_file(&self) -> Option<&'static ConfigFile> {
+        self.file.filter(|file| self.data_dir() == Some(&*file.data_dir))
+    }
+
+    /// The members that the node is to join.
+    pub fn joined(&self) -> Option<&str> {
+        self.joining.joined()
+    }
+
     /// Applies all options except the list of nodes. `machine` constructs the state machine.
     pub fn apply<M: ThreadMachine>(
         &self,

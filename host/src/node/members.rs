@@ -60,7 +60,8 @@ impl Follower {
         let mut client = match self.client.take() {
             Some(client) => client,
             None => {
-                let servers = look_up_servers("servers", &self.file.contacts().join(","))?;
+                let contacts = self.file.list_from_here(&self.file.contacts());
+                let servers = look_up_servers("servers", &contacts)?;
                 Client::new(key::session(&servers)?)
             }
         };

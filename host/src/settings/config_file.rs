@@ -7,9 +7,11 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use coracle::NodeId;
+use coracle_server::address::{from_here, normalize};
 use coracle_server::limits::MAX_NODES;
 use rustix::process::geteuid;
 
@@ -17,7 +19,7 @@ use crate::os::env;
 use crate::os::sync::OnceLock;
 use crate::settings::key;
 pub use crate::settings::machines::Machine;
-use crate::settings::machines::cache;
+use crate::settings::machines::{cache, with_host_name};
 use crate::settings::toml_file::{Source, suggest};
 use crate::system::files;
 use crate::system::systemd::SYSTEM_FILE;
@@ -170,6 +172,41 @@ impl ConfigFile {
         contacts
     }
 
+    /// The addresses at which this machine's node looks for its cluster, as `--join` takes them.
+    /// `None` if it knows no other server.
+    ///
+    /// Host names are among them, since those still work when all addresses have changed.
+    pub fn joined(&self) -> Option<String> {
+        let is_other = |address: &String| self.own().is_none_or(|own| own.address != *address);
+        let servers: Vec<_> = self.servers().into_iter().filter(is_other).collect();
+        if servers.is_empty() {
+            return None;
+        }
+        let machines = self.machines();
+        let names = |witness| {
+            let kind = machines.iter().filter(move |it| it.witness == witness);
+            kind.filter_map(|it| with_host_name(&it.as_typed().address)).filter(is_other)
+        };
+        Some(list(names(false).chain(servers).chain(names(true))))
+    }
+
+    /// The address at which this machine reaches a node. Its own may be behind a router that does not
+    /// translate datagrams from the inside.
+    pub fn reached_here(&self, address: &str) -> String {
+        let is_own = self.own().is_some_and(|own| own.address == address);
+        let listen = self.option("listen").filter(|_| is_own).and_then(|it| normalize(it).ok());
+        match listen {
+            Some(port) if port.starts_with(':') => format!("{}{port}", Ipv4Addr::LOCALHOST),
+            Some(listen) => listen.parse().map_or(listen, |it| from_here(it).to_string()),
+            None => address.to_owned(),
+        }
+    }
+
+    /// These nodes as a list of servers for a client on this machine.
+    pub fn list_from_here(&self, addresses: &[String]) -> String {
+        list(addresses.iter().map(|address| self.reached_here(address)))
+    }
+
     /// Notes that this process talks to the file's cluster, and loads its key unless a flag or the
     /// environment names another.
     ///
@@ -179,6 +216,17 @@ impl ConfigFile {
         let _first = ADOPTED.set(self);
         self.key_file.as_deref().map_or(Ok(()), key::take_default)
     }
+}
+
+/// Joins addresses with commas, without repetitions, and no more than a cluster has.
+fn list(addresses: impl Iterator<Item = String>) -> String {
+    let mut all = Vec::new();
+    for address in addresses {
+        if !all.contains(&address) && all.len() < MAX_NODES {
+            all.push(address);
+        }
+    }
+    all.join(",")
 }
 
 fn unknown_machine(name: &str, machines: &[Machine]) -> String {

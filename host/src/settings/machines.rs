@@ -5,6 +5,7 @@
 pub mod cache;
 
 use std::io;
+use std::net::SocketAddr;
 
 use coracle_server::MemberList;
 use coracle_server::address::{normalize, place};
@@ -20,9 +21,18 @@ pub struct Machine {
     /// Where the others reach it, as `HOST:PORT`.
     pub address: String,
     pub witness: bool,
+    /// The `HOST:PORT` that it was set up with, if that has a host name and `address` was resolved from it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub typed: Option<String>,
 }
 
 impl Machine {
+    /// The same machine with its address as it was typed, which is how files and the registry list it.
+    pub fn as_typed(&self) -> Self {
+        let address = self.typed.as_ref().unwrap_or(&self.address).clone();
+        Self { address, typed: None, ..self.clone() }
+    }
+
     /// Whether it has a name. A node that was started with flags has none.
     pub fn has_name(&self) -> bool {
         check_name(&self.name).is_ok()
@@ -44,6 +54,11 @@ pub fn check_name(name: &str) -> Result<(), String> {
              start with a letter or digit, and not digits alone"
         )
     })
+}
+
+/// This address, unless it is written in numbers.
+pub fn with_host_name(address: &str) -> Option<String> {
+    address.parse::<SocketAddr>().is_err().then(|| address.to_owned())
 }
 
 /// Whether `listed` can be the address of a node that listens on `listen`.
@@ -140,7 +155,8 @@ impl Registry {
                 let known = self.machines.iter().find(|it| it.id == id && it.has_name());
                 let name = known.map_or_else(|| id.to_string(), |known| known.name.clone());
                 let address = place(&member.address)?.to_string();
-                Some(Machine { name, id, address, witness: member.is_witness() })
+                let typed = known.and_then(|known| with_host_name(&known.address));
+                Some(Machine { name, id, address, witness: member.is_witness(), typed })
             })
             .collect();
         // A member that lost its data is listed twice until it has caught up.

@@ -53,7 +53,7 @@ pub fn look_up_default(
         Err(env::VarError::NotPresent) => {
             let Some(file) = config_file::current()? else { return Ok(local_servers(PORTS)) };
             file.adopt()?;
-            look_up_servers(&file.path.display().to_string(), &choose(file).join(","))
+            look_up_servers(&file.path.display().to_string(), &file.list_from_here(&choose(file)))
         }
         Err(error) => Err(Error::other(format!("{VARIABLE}: {error}"))),
     }
@@ -77,7 +77,7 @@ pub fn look_up_given(
     let find = |entry: &str| machines.iter().find(|it| it.has_name() && it.name == entry);
     let expanded: Vec<&str> =
         entries.split(',').map(|entry| find(entry).map_or(entry, |it| &it.address)).collect();
-    let list = expanded.join(",");
+    let list = expanded.iter().map(|it| file.reached_here(it)).collect::<Vec<_>>().join(",");
     let servers = resolve(if list == entries { names } else { &list })?;
     let is_given = |machine: &Machine| {
         expanded.contains(&machine.address.as_str())

@@ -6,21 +6,42 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use coracle_server::address::{listen_address, normalize};
 
 use crate::os::{self, IsTerminal, UdpSocket};
+use crate::settings::config_file::{ConfigFile, Machine};
+use crate::settings::machines::{fits, with_host_name};
+use crate::text::print::complain;
 
-/// The value of `--address`, of which either part may be missing.
+/// The value of `--address` or `--listen`, of which either part may be missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
     host: Option<String>,
     port: Option<u16>,
 }
 
-/// An address of this machine whose port was free.
+/// This machine's address, and a socket at the port that it leads to.
 #[derive(Debug)]
 pub struct Bound {
     /// As it is written in the configuration file.
     pub text: String,
     pub address: SocketAddr,
+    /// Where the node listens, if a router forwards `address` there.
+    pub listen: Option<String>,
     pub socket: UdpSocket,
+}
+
+impl Bound {
+    /// The entry of a machine at this address.
+    pub fn machine(&self, name: String, id: u32, witness: bool) -> Machine {
+        let (address, typed) = (self.address.to_string(), with_host_name(&self.text));
+        Machine { name, id, address, witness, typed }
+    }
+
+    /// The options for `[node]` that this address needs.
+    pub fn options(&self) -> Vec<(String, String)> {
+        let Some(listen) = &self.listen else { return Vec::new() };
+        let advertise = (!fits(&self.text, listen)).then_some(("advertise", &self.text));
+        let all = [("listen", listen)].into_iter().chain(advertise);
+        all.map(|(key, value)| (key.to_owned(), value.clone())).collect()
+    }
 }
 
 /// Parses `HOST:PORT`, `HOST` or `:PORT`.
@@ -45,18 +66,57 @@ impl Wanted {
             && self.port.is_none_or(|own| port.parse() == Ok(own))
     }
 
-    /// Binds the address. `detect` provides the host if none was given.
-    pub fn bind(&self, detect: impl FnOnce() -> io::Result<IpAddr>) -> io::Result<Bound> {
-        let port = self.port.unwrap_or(PORT);
+    /// The whole address. `detect` provides the host if none was given.
+    fn complete(
+        &self,
+        port: u16,
+        detect: impl FnOnce() -> io::Result<IpAddr>,
+    ) -> io::Result<String> {
+        let port = self.port.unwrap_or(port);
         match &self.host {
-            Some(host) => bind(&format!("{host}:{port}")),
-            None => bind(&SocketAddr::new(detect()?, port).to_string()),
+            Some(host) => Ok(format!("{host}:{port}")),
+            None => Ok(SocketAddr::new(detect()?, port).to_string()),
+        }
+    }
+
+    /// Binds this address, or `listen` if a router forwards it there. `server` is one of the cluster to
+    /// join. If a router lies in between, an address that this machine lacks is taken to be forwarded.
+    pub fn bind(&self, listen: Option<&Self>, server: Option<SocketAddr>) -> io::Result<Bound> {
+        let text = self.complete(PORT, || server.map_or_else(only, toward))?;
+        let address = listen_address(&text)?;
+        let forwarded = |listen: &Self| {
+            bind(&text, Some(&listen.complete(address.port(), || Ok(wildcard(address)))?))
+        };
+        if let Some(listen) = listen {
+            return forwarded(listen);
+        }
+        match bind(&text, None) {
+            Err(error)
+                if error.kind() == ErrorKind::AddrNotAvailable && server.is_some_and(is_remote) =>
+            {
+                complain(format_args!(
+                    "This machine does not have the address {}, so a router must forward UDP port {} to it.",
+                    address.ip(),
+                    address.port()
+                ));
+                forwarded(&Self::default())
+            }
+            bound => bound,
         }
     }
 }
 
-/// Binds an address, to show that it is this machine's and free.
-pub fn bind(text: &str) -> io::Result<Bound> {
+/// Binds the address of a machine that is set up.
+pub fn bind_own(file: &ConfigFile, own: &Machine) -> io::Result<Bound> {
+    let address = listen_address(&own.address)?;
+    // Its node listens on all interfaces too, if its name means a loopback address here.
+    let everywhere = misleads(&own.address, address)
+        .map(|_| SocketAddr::new(wildcard(address), address.port()).to_string());
+    open(&own.address, address, file.option("listen").or(everywhere.as_deref()))
+}
+
+/// Binds an address, or `listen` in its place, to show that it is this machine's and free.
+pub fn bind(text: &str, listen: Option<&str>) -> io::Result<Bound> {
     let address = listen_address(text)?;
     let fail = |kind, why: &str| io::Error::new(kind, format!("{why}; {}", alternatives()));
     if let Some(why) = misleads(text, address) {
@@ -65,21 +125,35 @@ pub fn bind(text: &str) -> io::Result<Bound> {
     if address.ip().is_unspecified() || address.ip().is_multicast() {
         return Err(fail(ErrorKind::InvalidInput, &format!("others cannot send to {text}")));
     }
-    let socket = UdpSocket::bind(address).map_err(|error| match error.kind() {
-        kind @ ErrorKind::AddrNotAvailable => {
-            fail(kind, &format!("this machine does not have the address {}", address.ip()))
-        }
-        kind @ ErrorKind::AddrInUse => io::Error::new(
-            kind,
-            format!(
-                "UDP port {} of {} is in use: stop what uses it, or choose another with --address :PORT",
-                address.port(),
-                address.ip()
+    open(text, address, listen)
+}
+
+fn open(text: &str, address: SocketAddr, listen: Option<&str>) -> io::Result<Bound> {
+    let local = listen.map_or(Ok(address), listen_address)?;
+    if local.is_ipv4() != address.is_ipv4() {
+        let why = format!("{text} cannot lead to {local}: use IPv4 or IPv6 for both");
+        return Err(io::Error::new(ErrorKind::InvalidInput, why));
+    }
+    let socket = UdpSocket::bind(local).map_err(|error| {
+        let (ip, port) = (local.ip(), local.port());
+        let missing = format!("this machine does not have the address {ip}");
+        let why = match error.kind() {
+            ErrorKind::AddrNotAvailable if listen.is_some() => {
+                format!("{missing}; pass --listen :{port} for all interfaces")
+            }
+            ErrorKind::AddrNotAvailable => format!(
+                "{missing}. If a router forwards it here, add --listen :{port}; otherwise {}",
+                alternatives()
             ),
-        ),
-        kind => io::Error::new(kind, format!("{text}: {error}")),
+            ErrorKind::AddrInUse => format!(
+                "UDP port {port} of {ip} is in use: stop what uses it, or choose another with {} :PORT",
+                if listen.is_some() { "--listen" } else { "--address" }
+            ),
+            _ => format!("{local}: {error}"),
+        };
+        io::Error::new(error.kind(), why)
     })?;
-    Ok(Bound { text: text.to_owned(), address, socket })
+    Ok(Bound { text: text.to_owned(), address, listen: listen.map(str::to_owned), socket })
 }
 
 /// Explains if a host name means a loopback address here, as Debian's 127.0.1.1 does.
@@ -92,18 +166,27 @@ pub fn misleads(text: &str, found: SocketAddr) -> Option<String> {
 }
 
 /// This machine's address on the route to another. Nothing is sent.
-pub fn toward(other: SocketAddr) -> io::Result<IpAddr> {
-    let any: IpAddr =
-        if other.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0))?;
+fn toward(other: SocketAddr) -> io::Result<IpAddr> {
+    let socket = UdpSocket::bind((wildcard(other), 0))?;
     socket.connect(other)?;
     Ok(socket.local_addr()?.ip())
 }
 
+/// All interfaces, in the family of this address.
+fn wildcard(like: SocketAddr) -> IpAddr {
+    if like.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
+}
+
+/// Whether an address is known to be outside all networks of this machine.
+pub fn is_remote(other: SocketAddr) -> bool {
+    let is_outside = |all: Vec<Interface>| !all.iter().any(|it| it.contains(other.ip()));
+    !other.ip().is_loopback() && interfaces().is_ok_and(is_outside)
+}
+
 /// This machine's only address. Among several, the operator chooses: the default route often leads
 /// to a public network, and the cluster to a private one.
-pub fn only() -> io::Result<IpAddr> {
-    let all = candidates(interfaces()?);
+fn only() -> io::Result<IpAddr> {
+    let all = offered()?;
     match all.as_slice() {
         [] => Err(io::Error::other("this machine has no network address; pass --address HOST")),
         [(_, only)] => Ok(*only),
@@ -130,7 +213,7 @@ fn ask(all: &[(String, IpAddr)]) -> io::Result<IpAddr> {
 }
 
 fn alternatives() -> String {
-    match interfaces().map(candidates) {
+    match offered() {
         Ok(all) if !all.is_empty() => choices(&all),
         Ok(_) | Err(_) => "pass --address with an address of this machine".to_owned(),
     }
@@ -140,6 +223,10 @@ fn choices(all: &[(String, IpAddr)]) -> String {
     let all: Vec<String> =
         all.iter().map(|(interface, ip)| format!("{ip} ({interface})")).collect();
     format!("pass --address with {}", all.join(" or "))
+}
+
+fn offered() -> io::Result<Vec<(String, IpAddr)>> {
+    Ok(candidates(interfaces()?.into_iter().map(|it| (it.name, it.ip)).collect()))
 }
 
 /// The addresses that other machines may reach: those of IPv4, or else those of IPv6.
@@ -159,21 +246,40 @@ fn candidates(mut all: Vec<(String, IpAddr)>) -> Vec<(String, IpAddr)> {
     all
 }
 
+/// An address of a network interface.
+struct Interface {
+    name: String,
+    ip: IpAddr,
+    mask: IpAddr,
+}
+
+impl Interface {
+    fn contains(&self, other: IpAddr) -> bool {
+        match (self.ip, self.mask, other) {
+            (IpAddr::V4(ip), IpAddr::V4(mask), IpAddr::V4(other)) => ip & mask == other & mask,
+            (IpAddr::V6(ip), IpAddr::V6(mask), IpAddr::V6(other)) => ip & mask == other & mask,
+            _ => false,
+        }
+    }
+}
+
 /// The addresses of the interfaces that are up and have a carrier.
 #[cfg(target_os = "linux")]
-fn interfaces() -> io::Result<Vec<(String, IpAddr)>> {
+fn interfaces() -> io::Result<Vec<Interface>> {
     use nix::net::if_::InterfaceFlags;
+    let ip = |address: nix::sys::socket::SockaddrStorage| {
+        let older = address.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
+        older.or_else(|| address.as_sockaddr_in6().map(|it| it.ip().into()))
+    };
     let all = nix::ifaddrs::getifaddrs()?.filter_map(|it| {
         let address = it.address.filter(|_| it.flags.contains(InterfaceFlags::IFF_RUNNING))?;
-        let older = address.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
-        let ip = older.or_else(|| address.as_sockaddr_in6().map(|it| it.ip().into()))?;
-        Some((it.interface_name, ip))
+        Some(Interface { name: it.interface_name, ip: ip(address)?, mask: ip(it.netmask?)? })
     });
     Ok(all.collect())
 }
 
 #[cfg(not(target_os = "linux"))]
-fn interfaces() -> io::Result<Vec<(String, IpAddr)>> {
+fn interfaces() -> io::Result<Vec<Interface>> {
     Err(io::Error::other("only Linux lists its addresses; pass --address HOST"))
 }
 

@@ -50,7 +50,8 @@ pub fn run(arguments: &ConfigArguments) -> ExitCode {
     }
 }
 
-fn check(file: &ConfigFile) -> io::Result<String> {
+/// Validates a file and its key, and returns a summary.
+pub(super) fn check(file: &ConfigFile) -> io::Result<String> {
     let mut lines = vec![format!("{} is valid", file.path.display())];
     if let Some(own) = file.own() {
         let words = check_node(file)?;
@@ -76,7 +77,7 @@ fn check(file: &ConfigFile) -> io::Result<String> {
         }
         None => complain("warning: there is no `key-file`, so traffic is not sealed"),
     }
-    for Machine { name, id, address, witness } in file.machines() {
+    for Machine { name, id, address, witness, .. } in file.machines() {
         let kind = if witness { "witness" } else { "server " };
         lines.push(format!("{kind}  {name}, node {id} at {address}"));
     }

@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use clap::Args;
 use coracle_machines::store::Capacity;
-use coracle_server::address::server;
+use coracle_server::address::{from_here, server};
 use coracle_server::{Keyring, Server};
 use coracle_store::Client;
 use coracle_store::memory::suitable_limit;
 use num_bigint::BigInt;
 
-use super::address::{self, Bound};
+use super::address::Bound;
 use super::invitation::Invitation;
 use super::site::{self, Site};
-use super::{MachineArguments, differs, start_over, unit};
+use super::{MachineArguments, differs, from_config, start_over, unit};
 use crate::faults::SharedFaults;
 use crate::os::{self, Instant, UdpSocket};
 use crate::settings::config_file::{ConfigFile, Machine};
@@ -41,6 +41,13 @@ pub struct InitArguments {
     /// Do not print the invitation, as when the output is logged
     #[arg(long)]
     no_invitation: bool,
+    /// Use the existing configuration file and key, which list all machines; for scripts
+    ///
+    /// Run it on every machine. It forms a cluster only when all of at least three listed machines
+    /// answer and hold no data. Otherwise the node joins theirs, or the command waits for --timeout
+    /// and exits with status 1. It is safe to repeat, and prints no invitation.
+    #[arg(long, conflicts_with_all = ["name", "address", "listen", "data_dir", "profile"])]
+    from_config: bool,
     /// Create a cluster even if other machines still send to this address
     #[arg(long)]
     force: bool,
@@ -52,6 +59,9 @@ pub struct InitArguments {
 /// They say what to do. The command can always be repeated.
 pub fn run(arguments: &InitArguments) -> io::Result<()> {
     let site = Site::open()?;
+    if arguments.from_config {
+        return from_config::run(&site, &arguments.machine, arguments.force);
+    }
     let file = match site.existing()? {
         Some(file) => check_again(arguments, &file).map(|()| file)?,
         None => create(arguments, &site)?,
@@ -72,6 +82,9 @@ fn check_again(arguments: &InitArguments, file: &ConfigFile) -> io::Result<()> {
     }
     complain(format_args!("This machine is already set up as {} at {}.", own.name, own.address));
     if !site::holds_data(&file.data_dir)? {
+        if file.listed.len() >= from_config::LEAST_MACHINES {
+            complain("If the file describes a new cluster, `coracle init --from-config` forms it.");
+        }
         complain(format_args!(
             "warning: its data is gone, so its node forms no cluster. To go back into the old one, run \
              `coracle invite` on another member and `coracle join` here. If there is none, see `coracle restore`. {}",
@@ -93,7 +106,7 @@ fn create(arguments: &InitArguments, site: &Site) -> io::Result<ConfigFile> {
     if !is_resumed {
         site::check_empty(&data_dir)?;
     }
-    let bound = arguments.machine.address.clone().unwrap_or_default().bind(address::only)?;
+    let bound = arguments.machine.bind(None)?;
     if !arguments.force
         && let Some(from) = listen(&bound.socket, LISTENING, |_, _| true)?
     {
@@ -103,18 +116,19 @@ fn create(arguments: &InitArguments, site: &Site) -> io::Result<ConfigFile> {
              create a second cluster, pass --force"
         )));
     }
-    let own = Machine { name, id: 1, address: bound.text.clone(), witness: false };
+    let own = bound.machine(name, 1, false).as_typed();
     let profile = arguments.profile.map(|profile| ("profile".to_owned(), profile.to_string()));
     let bytes = memory::available().map_or(STORE_BYTES, suitable_limit);
     let capacity = Capacity { keys: STORE_KEYS, bytes };
-    let options: Vec<_> = profile.into_iter().chain(store_options(capacity)).collect();
+    let options: Vec<_> =
+        bound.options().into_iter().chain(profile).chain(store_options(capacity)).collect();
     let draft = site.draft(&own.name, &data_dir, &options, std::slice::from_ref(&own))?;
     memory::check(bytes, 0);
 
     let (account, key) = (site.account()?, key::new()?);
     files::replace(&pending, &draft.text, 0o644, None)?;
     site::hand_over(&data_dir, account)?;
-    let (keys, first) = (Keyring::new(&[key]), own.clone());
+    let (keys, first) = (Keyring::new(&[key]), vec![own.clone()]);
     let prepare = move |client: &mut Client| prepare_store(client, first);
     run_alone(&draft.file, bound, own.id, Some(&keys), !is_resumed, prepare)?;
     site::hand_over(&data_dir, account)?;
@@ -161,13 +175,15 @@ pub(super) fn run_alone(
     prepare: impl FnOnce(&mut Client) -> io::Result<()> + Send + 'static,
 ) -> io::Result<()> {
     let store = machine(&BigInt::ZERO, store_capacity(file)?);
-    let node = Server::new(store).id(id).listen(bound.address.to_string()).data_dir(&file.data_dir);
+    let listen = bound.socket.local_addr()?;
+    let node = Server::new(store).id(id).listen(listen.to_string()).data_dir(&file.data_dir);
+    let node = node.advertise(bound.address.to_string());
     // As in `coracle node`: checking a snapshot would take as much memory again.
     let node = node.trust_snapshots();
     let node = keys.into_iter().fold(node, |node, keys| node.keys(keys.clone()));
     let node = if is_first_start { node.first_start() } else { node };
     let mut steps = os::open_member(node, bound.socket, None::<SharedFaults>)?;
-    let mut client = Client::new(os::session(&[server(bound.address)], keys)?);
+    let mut client = Client::new(os::session(&[server(from_here(listen))], keys)?);
     client.session().limit(FORMING);
     let member = steps.handle();
     let preparing = threads::spawn("client", move || {
@@ -179,12 +195,12 @@ pub(super) fn run_alone(
     preparing.join().unwrap_or_else(|_| Err(io::Error::other("the client has panicked")))
 }
 
-/// Opens the locks of a new cluster, and registers its first machine.
-fn prepare_store(client: &mut Client, own: Machine) -> io::Result<()> {
+/// Opens the locks of a new cluster, and registers its first machines.
+pub(super) fn prepare_store(client: &mut Client, machines: Vec<Machine>) -> io::Result<()> {
     client.open_locks().map_err(io::Error::other)?;
     let mut registry = Registry::read(client)?;
-    registry.machines = vec![own];
-    // Nobody else has the key, so nobody else can have changed it.
+    registry.machines = machines;
+    // No invitation exists yet, so nobody else can have changed it.
     registry.write(client).map(drop)
 }
 

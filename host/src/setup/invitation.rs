@@ -42,7 +42,7 @@ fn register_names(file: &ConfigFile) -> io::Result<()> {
     if unknown.is_empty() {
         return Ok(());
     }
-    let servers = look_up_servers("servers", &file.contacts().join(","))?;
+    let servers = look_up_servers("servers", &file.list_from_here(&file.contacts()))?;
     let mut client = Client::new(key::session(&servers)?);
     loop {
         let mut registry = Registry::read(&mut client)?;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use clap::Args;
 use coracle::{Change, NodeId};
 use coracle_machines::store::Capacity;
-use coracle_server::address::{any_address, server};
+use coracle_server::address::{address_like, any_address, server};
 use coracle_server::{Keyring, Session};
 use coracle_store::{Client, StoreError, Usage};
 
@@ -90,16 +90,18 @@ fn first(arguments: &JoinArguments, site: &Site) -> io::Result<ConfigFile> {
         io::Error::other("no invitation was given: `coracle invite` prints one on any member")
     })?;
     let mut client = connect(arguments, &invitation.servers, &invitation)?;
-    let (own, mut machines) = enrol(arguments, &name, &mut client)?;
-    let mut options = invitation.options.clone();
+    let Enrolled { own, others: mut machines, mut options } = enrol(arguments, &name, &mut client)?;
+    options.extend(invitation.options.iter().cloned());
     if !own.witness {
         let (capacity, keys) = store_limits(&mut client)?;
         memory::check(capacity.bytes, keys);
         options.extend(store_options(capacity));
     }
+    machines.iter_mut().for_each(forget_misleading_name);
     machines.push(own.clone());
     machines.sort_by_key(|machine| machine.id);
-    let draft = site.draft(&name, &data_dir, &options, &machines)?;
+    let listed: Vec<_> = machines.iter().map(Machine::as_typed).collect();
+    let draft = site.draft(&name, &data_dir, &options, &listed)?;
 
     let account = site.account()?;
     site::hand_over(&data_dir, account)?;
@@ -108,9 +110,17 @@ fn first(arguments: &JoinArguments, site: &Site) -> io::Result<ConfigFile> {
     site::write_key(&site.key_file(), &invitation.key(), account)?;
     files::replace(&site.path, &draft.text, 0o644, None)?;
     let kind = if own.witness { "the witness " } else { "" };
-    let path = site.path.display();
-    complain(format_args!("Joining as {kind}{name} at {}, configured in {path}.", own.address));
+    let (address, path) = (own.as_typed().address, site.path.display());
+    complain(format_args!("Joining as {kind}{name} at {address}, configured in {path}."));
     Ok(draft.file)
+}
+
+/// Drops a host name that does not lead from here to the member's address.
+fn forget_misleading_name(machine: &mut Machine) {
+    let leads_there = |typed: &String| {
+        machine.address.parse().is_ok_and(|at| address_like(typed, at).is_ok_and(|it| it == at))
+    };
+    machine.typed = machine.typed.take().filter(leads_there);
 }
 
 /// The store limits for a new server, and the number of keys in the store.
@@ -172,21 +182,23 @@ fn survey(client: &mut Client) -> io::Result<(Registry, Vec<Machine>)> {
     Err(io::Error::other("the cluster lists no server's address yet: try again"))
 }
 
-/// Gets this machine an id and registers its name. Returns it and the other members.
-fn enrol(
-    arguments: &JoinArguments,
-    name: &str,
-    client: &mut Client,
-) -> io::Result<(Machine, Vec<Machine>)> {
+/// A machine that the cluster expects.
+struct Enrolled {
+    own: Machine,
+    others: Vec<Machine>,
+    /// The options for `[node]` that its address needs.
+    options: Vec<(String, String)>,
+}
+
+/// Gets this machine an id and registers its name.
+fn enrol(arguments: &JoinArguments, name: &str, client: &mut Client) -> io::Result<Enrolled> {
     for _ in 0..MAX_ATTEMPTS {
         let (mut registry, mut members) = survey(client)?;
-        let Bound { text, address, .. } = choose_address(arguments, name, &members, client)?;
-        let mut own = Machine {
-            name: name.to_owned(),
-            id: 0,
-            address: address.to_string(),
-            witness: arguments.witness,
-        };
+        let bound = choose_address(arguments, name, &members, client)?;
+        let (mut own, options) =
+            (bound.machine(name.to_owned(), 0, arguments.witness), bound.options());
+        // A closed port shows at once that no rival runs at this address.
+        drop(bound);
         let rivals;
         (own.id, rivals) = admit(&own, &registry.machines, &members)?;
         for rival in &rivals {
@@ -200,10 +212,10 @@ fn enrol(
         let is_other =
             |it: &Machine| it.id != own.id && rivals.iter().all(|rival| rival.id != it.id);
         registry.machines.retain(|it| is_other(it) && it.name != name);
-        registry.machines.push(own.clone());
+        registry.machines.push(own.as_typed());
         if registry.write(client)? {
             members.retain(is_other);
-            return Ok((Machine { address: text, ..own }, members));
+            return Ok(Enrolled { own, others: members, options });
         }
     }
     Err(io::Error::other("other machines kept joining at the same time: try again"))
@@ -217,13 +229,17 @@ fn choose_address(
     client: &mut Client,
 ) -> io::Result<Bound> {
     let wanted = arguments.machine.address.clone().unwrap_or_default();
-    let earlier = members.iter().find(|it| it.name == name && wanted.is(&it.address));
-    if let Some(Ok(bound)) = earlier.map(|earlier| address::bind(&earlier.address)) {
+    let namesakes =
+        members.iter().filter(|it| it.name == name && arguments.machine.listen.is_none());
+    let earlier = namesakes.flat_map(|it| it.typed.iter().chain([&it.address]));
+    if let Some(bound) =
+        earlier.filter(|it| wanted.is(it)).find_map(|it| address::bind(it, None).ok())
+    {
         return Ok(bound);
     }
     let other = client.session().servers().first().map(|server| server.address);
     let other = other.ok_or_else(|| io::Error::other("the invitation names no server"))?;
-    let bound = wanted.bind(|| address::toward(other))?;
+    let bound = arguments.machine.bind(Some(other))?;
     let kind = |it: SocketAddr| (it.is_ipv4(), it.ip().is_loopback());
     if kind(bound.address) != kind(other) {
         return Err(io::Error::other(format!(
@@ -243,14 +259,17 @@ fn admit(
     registered: &[Machine],
     members: &[Machine],
 ) -> io::Result<(u32, Vec<Machine>)> {
-    let is_wiped = |it: &&Machine| **it == Machine { id: it.id, ..own.clone() };
+    let is_wiped = |it: &&Machine| {
+        (&it.name, &it.address, it.witness) == (&own.name, &own.address, own.witness)
+    };
     if let Some(earlier) = members.iter().find(is_wiped) {
         return Ok((earlier.id, Vec::new()));
     }
     let rivals = members.iter().filter(|it| it.name == own.name || it.address == own.address);
     // At this address, it would be an earlier attempt of this machine.
     let joining = registered.iter().filter(|it| {
-        it.name == own.name && it.address != own.address && members.iter().all(|m| m.id != it.id)
+        let is_here = it.address == own.address || Some(&it.address) == own.typed.as_ref();
+        it.name == own.name && !is_here && members.iter().all(|m| m.id != it.id)
     });
     let last = registered.iter().chain(members).map(|it| it.id).max().unwrap_or(0);
     let id = last.checked_add(1).ok_or_else(|| io::Error::other("the ids are used up"))?;
@@ -265,8 +284,10 @@ fn check_gone(
     session: &Session,
     replace: bool,
 ) -> io::Result<()> {
-    let Machine { name, id, address, witness } = rival;
-    let statuses = session.statuses_at([any_address(address)?], PROBE);
+    let Machine { name, id, address, witness, .. } = rival;
+    // A machine that is gone may have lost its host name too.
+    let found = any_address(address).inspect_err(|why| log::warn!("{why}"));
+    let statuses = session.statuses_at(found.ok(), PROBE);
     let kind = if *witness { "witness" } else { "server" };
     let remedy = if statuses.iter().any(|(_, status)| status.member.id.0 == *id) {
         "It is running, so pass another --name"
@@ -295,7 +316,13 @@ mod tests {
     use super::*;
 
     fn machine(name: &str, id: u32, port: u16) -> Machine {
-        Machine { name: name.to_owned(), id, address: format!("10.0.0.1:{port}"), witness: false }
+        Machine {
+            name: name.to_owned(),
+            id,
+            address: format!("10.0.0.1:{port}"),
+            witness: false,
+            typed: None,
+        }
     }
 
     #[test]

@@ -35,7 +35,8 @@ impl<'a> OldCluster<'a> {
             }
         }
         let keys = file.key_file.as_deref().map(key::open_default).transpose()?;
-        let found: Vec<_> = machines.iter().filter_map(|it| Some((it, look_up(it)?))).collect();
+        let found: Vec<_> =
+            machines.iter().filter_map(|it| Some((it, look_up(file, it)?))).collect();
         let mut running = Vec::new();
         for is_ipv4 in [true, false] {
             let addresses = found.iter().map(|(_, at)| *at).filter(|at| at.is_ipv4() == is_ipv4);
@@ -105,14 +106,15 @@ impl<'a> OldCluster<'a> {
     /// answer, but its cluster may well be working.
     pub fn check_silent(&self) -> io::Result<()> {
         let Some(own) = self.file.own() else { return Ok(()) };
-        let bound = match address::bind(&own.address) {
+        let bound = match address::bind_own(self.file, own) {
             Ok(bound) => bound,
             Err(why) => {
                 complain(format_args!("warning: cannot listen for other nodes: {why}"));
                 return Ok(());
             }
         };
-        let found: Vec<_> = self.others.iter().filter_map(|it| Some((it, look_up(it)?))).collect();
+        let found: Vec<_> =
+            self.others.iter().filter_map(|it| Some((it, look_up(self.file, it)?))).collect();
         let sender = |from| found.iter().find(|(_, at)| *at == from).map(|(machine, _)| *machine);
         // The leader may have joined while this machine was off.
         let counts =
@@ -157,8 +159,8 @@ fn list<'a>(machines: impl IntoIterator<Item = &'a Machine>) -> String {
 }
 
 /// A machine that is gone may have lost its name too.
-fn look_up(machine: &Machine) -> Option<SocketAddr> {
-    any_address(&machine.address).inspect_err(|why| log::warn!("{why}")).ok()
+fn look_up(file: &ConfigFile, machine: &Machine) -> Option<SocketAddr> {
+    any_address(&file.reached_here(&machine.address)).inspect_err(|why| log::warn!("{why}")).ok()
 }
 
 const DISABLE: &str = "systemctl disable --now coracle";

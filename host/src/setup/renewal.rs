@@ -94,7 +94,7 @@ impl Restoration<'_> {
             if self.registry.knows(own) {
                 return Ok(());
             }
-            register(file, staged, address::bind(&own.address)?, own, keys.as_ref())
+            register(file, staged, address::bind_own(file, own)?, own, keys.as_ref())
         })?;
         paused.keep();
         Ok(old.others)
@@ -138,7 +138,7 @@ impl Restoration<'_> {
         site.check_unused()?;
         let (name, data_dir) = (self.machine.name()?, site.data_dir(self.machine)?);
         self.check_data(&data_dir)?;
-        let bound = self.machine.address.clone().unwrap_or_default().bind(address::only)?;
+        let bound = self.machine.bind(None)?;
         let (known, address) = (&self.registry.machines, bound.address);
         // Witnesses and clients cannot lead. Without names, any sender may be a server.
         let is_at = |it: &Machine, from| any_address(&it.address).is_ok_and(|at| at == from);
@@ -156,8 +156,9 @@ impl Restoration<'_> {
         // Surviving machines keep their ids.
         let free = known.iter().map(|it| it.id).max().unwrap_or(0).saturating_add(1);
         let id = known.iter().find(|it| it.name == name).map_or(free, |it| it.id);
-        let own = Machine { name, id, address: bound.text.clone(), witness: false };
-        let draft = site.draft(&own.name, &data_dir, &self.options, std::slice::from_ref(&own))?;
+        let own = bound.machine(name, id, false).as_typed();
+        let options = [bound.options(), self.options.clone()].concat();
+        let draft = site.draft(&own.name, &data_dir, &options, std::slice::from_ref(&own))?;
 
         let (account, key) = (site.account()?, key::new()?);
         self.fill(site, &Locked::new(&data_dir, account)?, id, Vec::new(), write, |staged| {

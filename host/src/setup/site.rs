@@ -115,7 +115,7 @@ impl Site {
                 .map_err(io::Error::other)?;
         }
         text.push_str("\n# Machines that join or leave later need no change here.\n[machines]\n");
-        for machine @ Machine { name, id, address, witness } in machines {
+        for machine @ Machine { name, id, address, witness, .. } in machines {
             let name = if machine.has_name() { name.clone() } else { format!("node-{id}") };
             let (address, witness) =
                 (serde_json::to_string(address)?, if *witness { ", witness = true" } else { "" });

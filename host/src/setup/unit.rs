@@ -8,8 +8,8 @@ use coracle::{Condition, Part};
 use coracle_server::address::{any_address, look_up_servers, server};
 use coracle_server::{MemberList, Session};
 
-use super::MachineArguments;
 use super::site::Site;
+use super::{MachineArguments, address, start_over};
 use crate::settings::config_file::{ConfigFile, Machine, SYSTEM_DATA};
 use crate::settings::key;
 use crate::system::systemd::{self, SYSTEM_FILE, Systemd, quote};
@@ -48,21 +48,15 @@ pub fn start(
     arguments: &MachineArguments,
     restart: bool,
 ) -> io::Result<()> {
-    let Some(systemd) = &site.systemd else {
-        let flag = file.flag();
-        complain(format_args!("Start the node, and keep it running, with: coracle node{flag}"));
+    let Some(systemd) = launch(site, file, arguments, restart)? else {
+        complain(match site.systemd {
+            Some(_) => format!("Start the node with: systemctl enable --now {UNIT}"),
+            None => {
+                format!("Start the node, and keep it running, with: coracle node{}", file.flag())
+            }
+        });
         return Ok(());
     };
-    site.account()?;
-    install(site, systemd, file)?;
-    if arguments.no_start {
-        complain(format_args!("Start the node with: systemctl enable --now {UNIT}"));
-        return Ok(());
-    }
-    systemd.control(&["enable", UNIT])?;
-    systemd
-        .control(&[if restart { "restart" } else { "start" }, UNIT])
-        .map_err(|_| stopped(file))?;
     let list = await_membership(systemd, file, arguments.timeout())?;
     let voters = list.members.iter().filter(|member| member.part == Part::Voter).count();
     complain(format_args!(
@@ -74,6 +68,26 @@ pub fn start(
         }
     ));
     Ok(())
+}
+
+/// Installs the unit and starts it, without waiting. Returns its manager if it was started.
+pub fn launch<'a>(
+    site: &'a Site,
+    file: &ConfigFile,
+    arguments: &MachineArguments,
+    restart: bool,
+) -> io::Result<Option<&'a Systemd>> {
+    let Some(systemd) = &site.systemd else { return Ok(None) };
+    site.account()?;
+    install(site, systemd, file)?;
+    if arguments.no_start {
+        return Ok(None);
+    }
+    systemd.control(&["enable", UNIT])?;
+    systemd
+        .control(&[if restart { "restart" } else { "start" }, UNIT])
+        .map_err(|_| stopped(file))?;
+    Ok(Some(systemd))
 }
 
 /// A node that was stopped for a change. Dropping this starts it again, unless the change was made.
@@ -143,13 +157,14 @@ fn await_membership(
     timeout: Duration,
 ) -> io::Result<MemberList> {
     let Some(Machine { address, .. }) = file.own() else { return Err(stopped(file)) };
-    let own = [server(any_address(address)?)];
+    let own = [server(any_address(&file.reached_here(address))?)];
     let mut own = match &file.key_file {
         Some(path) => Session::sealed(&own, &key::open_default(path)?)?,
         None => Session::new(&own)?,
     };
     own.limit(ATTEMPT);
-    let mut all = own.with_servers(&look_up_servers("servers", &file.servers().join(","))?)?;
+    let servers = look_up_servers("servers", &file.list_from_here(&file.servers()))?;
+    let mut all = own.with_servers(&servers)?;
     let (started, mut is_told) = (Instant::now(), false);
     loop {
         let why = match membership(&mut own, &mut all) {
@@ -161,10 +176,20 @@ fn await_membership(
             return Err(stopped(file));
         }
         if started.elapsed() >= timeout {
+            let is_routed = servers.iter().any(|it| address::is_remote(it.address));
+            let hint = if is_routed && file.option("listen").is_none() {
+                format!(
+                    ". If this machine is behind NAT, the others cannot reach that address: set it up anew \
+                     with `coracle join --replace` and its public --address. {}",
+                    start_over(file)
+                )
+            } else {
+                String::new()
+            };
             return Err(io::Error::other(format!(
                 "the node is not a member yet: {why}. It keeps trying, and this command can be \
                  repeated. Check that a majority is up, that firewalls let UDP reach {address}, and \
-                 `journalctl -u {UNIT}`"
+                 `journalctl -u {UNIT}`{hint}"
             )));
         }
         if started.elapsed() >= QUIET && !std::mem::replace(&mut is_told, true) {

@@ -11,6 +11,7 @@ mod durable;
 mod ending;
 mod epochs;
 mod forms;
+mod from_config;
 mod health;
 mod inspect;
 mod is_leader;

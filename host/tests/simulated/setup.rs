@@ -266,3 +266,41 @@ fn the_name_of_a_removed_machine_is_not_said_to_be_in_use() {
     );
     new.join(&invitation, &["--witness", "--replace"]);
 }
+
+#[test]
+fn host_names_are_kept_as_they_were_typed() {
+    let mut machines = ["a", "b", "w"].map(Machine::new);
+    machines.iter_mut().for_each(|it| it.address = it.address.replace("127.0.0.1", "localhost"));
+    let [mut a, mut b, mut w] = machines;
+    let invitation = succeeded(a.set_up(&["init"], ""));
+    a.start();
+    b.join(&invitation, &[]);
+    w.join(&invitation, &["--witness"]);
+    let file = w.read("coracle.toml");
+    assert!([&a, &b, &w].iter().all(|it| file.contains(&it.address)), "{file}");
+    // The first machine's file lists no other.
+    let knows = |it: &Machine| a.done(&["config", "check"]).contains(&it.address);
+    assert!(eventually(|| knows(&b) && knows(&w)));
+
+    b.wipe();
+    succeeded(b.run(&["join", "--name", "b"], &invitation));
+    let entry = format!("b = {{ id = 2, address = \"{}\" }}", b.address);
+    assert!(b.read("coracle.toml").contains(&entry));
+}
+
+#[test]
+fn a_machine_may_listen_at_another_address_than_it_is_known_at() {
+    let mut a = Machine::new("a");
+    let local = std::mem::replace(&mut a.address, "192.0.2.1:7".to_owned());
+    let init = ["init", "--listen", &local];
+    assert_refused(&a.set_up(&["init"], ""), "If a router forwards it here, add --listen :7");
+    assert_refused(&a.set_up(&["init", "--listen", "[::]"], ""), "use IPv4 or IPv6 for both");
+    assert_refused(&a.set_up(&["init", "--listen", "192.0.2.2"], ""), "pass --listen :7 for all");
+    succeeded(a.set_up(&init, ""));
+    succeeded(a.set_up(&init, ""));
+    assert_refused(&a.set_up(&["init", "--listen", ":1"], ""), &format!("listens on {local}"));
+    a.start();
+    a.done(&["client", "set", "k", "v"]);
+    assert!(a.done(&["member", "list"]).contains("1 voter 192.0.2.1:7 (a)"));
+    assert!(a.done(&["status", "--server", "a"]).starts_with("node          1 (a), "));
+}

@@ -50,6 +50,11 @@ impl JoiningArguments {
         self.join.is_some()
     }
 
+    /// The value of `--join`.
+    pub fn joined(&self) -> Option<&str> {
+        self.join.as_deref()
+    }
+
     /// The value of `--advertise`.
     pub fn advertised(&self) -> Option<&str> {
         self.advertise.as_deref()

@@ -180,16 +180,14 @@ pub fn node_words(
     if ["peer", "join", "wait-to-be-added"].into_iter().any(|key| given(key).is_some()) {
         return Ok(words);
     }
-    let mut servers = file.servers();
-    servers.retain(|address| *address != own.address);
     // Without --first-start, an empty directory means lost data: the node must not form a cluster.
     if given("first-start").is_some() {
         let others = file.listed.iter().filter(|machine| machine.id != own.id);
         words.extend(others.map(|machine| format!("--peer={}={}", machine.id, machine.address)));
-    } else if servers.is_empty() {
-        words.push("--wait-to-be-added".to_owned());
+    } else if let Some(members) = file.joined() {
+        words.push(format!("--join={members}"));
     } else {
-        words.push(format!("--join={}", servers.join(",")));
+        words.push("--wait-to-be-added".to_owned());
     }
     Ok(words)
 }

@@ -123,7 +123,7 @@ fn list_machines(source: &Source<'_>, table: Table<Entry>) -> io::Result<Vec<Mac
         if machines.len() == MAX_NODES {
             return Err(fail(format!("a cluster has at most {MAX_NODES} machines")));
         }
-        machines.push(Machine { name: name.into_inner(), id, address, witness });
+        machines.push(Machine { name: name.into_inner(), id, address, witness, typed: None });
     }
     if machines.iter().all(|machine| machine.witness) {
         let why = "[machines] lists no server, such as a = { id = 1, address = \"10.0.0.1:9000\" }";

@@ -131,6 +131,7 @@ fn the_members_that_the_node_saw_supersede_those_in_the_file() {
         id,
         address: format!("10.0.1.{id}:9000"),
         witness: id == 3,
+        typed: (id < 5).then(|| format!("host-{id}:9000")),
     });
     cache::write(folder.path(), &seen, None).unwrap();
     assert!(file.names().into_values().eq(["b", "w", "c"]));
@@ -138,8 +139,24 @@ fn the_members_that_the_node_saw_supersede_those_in_the_file() {
         file.servers(),
         ["b.example:9000", "10.0.1.4:9000", "10.0.1.5:9000", "10.0.0.1:9000"]
     );
+    let joined = "host-4:9000,10.0.1.4:9000,10.0.1.5:9000,10.0.0.1:9000,host-3:9000";
+    assert_eq!(file.joined().as_deref(), Some(joined));
     std::fs::write(folder.path().join(".machines"), "[{").unwrap();
     assert_eq!(file.machines(), file.listed);
+}
+
+#[test]
+fn commands_reach_their_own_node_where_it_listens() {
+    for (listen, own) in [
+        ("", "b.example:9000"),
+        ("listen = ':7'", "127.0.0.1:7"),
+        ("listen = '0.0.0.0:7'", "127.0.0.1:7"),
+        ("listen = '[::]:7'", "[::1]:7"),
+        ("listen = '172.17.0.2:7'", "172.17.0.2:7"),
+    ] {
+        let file = parse(&FROZEN.replace("[node]", &format!("[node]\n{listen}"))).unwrap();
+        assert_eq!(file.list_from_here(&file.servers()), format!("{own},10.0.0.1:9000"));
+    }
 }
 
 #[test]

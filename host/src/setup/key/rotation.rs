@@ -8,10 +8,11 @@ use std::time::Duration;
 use clap::Args;
 use coracle::{Key, KeyError, NodeId, Status};
 use coracle_server::Keyring;
+use coracle_server::address::{any_address, place};
 
 use super::{missing, successor};
 use crate::os::{self, Instant, IsTerminal, thread};
-use crate::settings::config_file::adopted_names;
+use crate::settings::config_file::{adopted, adopted_names};
 use crate::settings::key::{self, file, keys, line, new};
 use crate::settings::servers::ServersArguments;
 use crate::setup::invitation::Hidden;
@@ -124,11 +125,16 @@ impl Step {
         let servers = self.servers.look_up()?;
         let members = key::session(&servers)?.members().map_err(|it| Error::other(it.why()))?;
         let (session, begun) = (os::session(&servers, Some(&Keyring::new(ring)))?, Instant::now());
-        let places = members
-            .members
-            .iter()
-            .filter_map(|it| Some((it.member.id, coracle_server::address::place(&it.address)?)));
-        let places: Vec<(NodeId, _)> = places.collect();
+        let places =
+            members.members.iter().filter_map(|it| Some((it.member.id, place(&it.address)?)));
+        let mut places: Vec<(NodeId, _)> = places.collect();
+        // Behind NAT, this machine may not reach its own listed address.
+        if let Some(file) = adopted().filter(|file| file.option("listen").is_some())
+            && let Some(own) = file.own()
+            && let Some((_, at)) = places.iter_mut().find(|(id, _)| *id == NodeId(own.id))
+        {
+            *at = any_address(&file.reached_here(&own.address))?;
+        }
         loop {
             let told = session.statuses_at(places.iter().map(|(_, address)| *address), PROBE);
             let is_done = |id| told.iter().any(|(_, it)| it.member.id == id && is_ready(it));

@@ -201,8 +201,9 @@ impl Observed {
                 "check the other machines, which may be working with another key"
             }
             Cause::NotFormed => {
-                "if the cluster is new, start all nodes, or a majority with --first-start; if it has lost \
-                 its data, see `coracle restore`"
+                "if the cluster is new, start all nodes and run `coracle init --from-config` (nodes with \
+                 flags form it by themselves, or a majority with --first-start); if it has lost its data, \
+                 see `coracle restore`"
             }
             Cause::Halted => "start a new cluster from the best survivor with `coracle recover`",
             Cause::NoMajority { .. } | Cause::OnlyWitnesses | Cause::OutOfDate { .. } => {

@@ -1,0 +1,67 @@
+//! Lets a node whose configuration file was written by hand wait for its cluster to exist.
+//!
+//! A joining node is silent until a member answers it, so a set of new ones could not be told from
+//! machines that are down. Such a node therefore answers as blank first. It forms no cluster.
+
+use std::io;
+use std::time::Duration;
+
+use coracle::RoleName;
+use coracle_server::ThreadMachine;
+use log::warn;
+
+use super::NodeArguments;
+use crate::os::{Steps, thread};
+use crate::settings::config_file::ConfigFile;
+use crate::settings::machines::cache;
+use crate::settings::roll_call::RollCall;
+use crate::system::threads;
+
+/// The configuration file, if the node is to join its machines, and has never seen their cluster.
+pub fn file_of(arguments: &NodeArguments) -> Option<&'static ConfigFile> {
+    let file = arguments.own_file().filter(|file| cache::read(&file.data_dir).is_none())?;
+    (arguments.joined()? == file.joined()?).then_some(file)
+}
+
+/// Runs a node that waits to be added, until a listed server has a cluster. `show` gets the state for the
+/// service manager.
+///
+/// # Errors
+/// If the node cannot go on.
+pub fn await_cluster<M: ThreadMachine>(
+    file: &'static ConfigFile,
+    mut steps: Steps<M>,
+    show: fn(&str),
+) -> io::Result<()> {
+    if steps.node().raft().role() != RoleName::Blank {
+        return Ok(());
+    }
+    show("the node holds no data, and looks for its cluster");
+    let member = steps.handle();
+    threads::spawn("roll call", move || {
+        let mut told = String::new();
+        while member.is_running() {
+            let state = match RollCall::take(file, LIMIT) {
+                Ok(call) if call.members().any(|it| !it.witness || Some(it) == file.own()) => break,
+                Ok(call) => format!(
+                    "this node holds no data, and finds no cluster to join: {call}. It never forms one by \
+                     itself: if the cluster is new, run `coracle init --from-config{}`",
+                    file.flag()
+                ),
+                Err(error) => format!("cannot ask the other machines: {error}"),
+            };
+            if state != told {
+                warn!("{state}");
+                show(&state);
+                told = state;
+            }
+            thread::sleep(PAUSE);
+        }
+        member.leave("it starts again to join its cluster");
+    })?;
+    steps.run().map(drop)
+}
+
+/// As long as a joining node waits for its first answer.
+const LIMIT: Duration = Duration::from_secs(5);
+const PAUSE: Duration = Duration::from_secs(1);

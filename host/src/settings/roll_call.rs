@@ -1,0 +1,92 @@
+//! Asks the machines of the configuration file whether they belong to a cluster.
+
+use std::time::Duration;
+use std::{fmt, io};
+
+use coracle::{RoleName, Status};
+use coracle_server::address::{address_like, listen_address, server};
+
+use crate::os;
+use crate::settings::config_file::{ConfigFile, Machine};
+use crate::settings::key;
+
+/// The answers of all listed machines, this one included. `Display` describes the others.
+pub struct RollCall<'a> {
+    own: Option<&'a Machine>,
+    answers: Vec<(&'a Machine, Answer)>,
+}
+
+#[derive(PartialEq, Eq)]
+enum Answer {
+    Blank,
+    /// It holds the data or the vote of a cluster.
+    Member,
+    /// Why its state is unknown.
+    None(String),
+}
+
+impl<'a> RollCall<'a> {
+    /// Asks all machines at once, and waits up to `limit`.
+    ///
+    /// # Errors
+    /// If the key is unusable, this machine's own address does not resolve, or there is no socket.
+    pub fn take(file: &'a ConfigFile, limit: Duration) -> io::Result<Self> {
+        let own = file.own();
+        let first = own.or(file.listed.first()).map(|it| file.reached_here(&it.address));
+        let first = listen_address(&first.unwrap_or_default())?;
+        let keys = file.key_file.as_deref().map(key::open_default).transpose()?;
+        let look_up = |it: &Machine| address_like(&file.reached_here(&it.address), first);
+        let found: Vec<_> = file.listed.iter().map(look_up).collect();
+        let session = os::session(&[server(first)], keys.as_ref())?;
+        let told = session.statuses_at(found.iter().flatten().copied(), limit);
+        let answers = file.listed.iter().zip(found).map(|(machine, found)| {
+            let answer = match found {
+                Ok(at) => Answer::of(machine, told.iter().find(|it| it.0 == at).map(|it| &it.1)),
+                Err(error) => Answer::None(format!("is not found ({error})")),
+            };
+            (machine, answer)
+        });
+        Ok(Self { own, answers: answers.collect() })
+    }
+
+    /// The machines that belong to a cluster.
+    pub fn members(&self) -> impl Iterator<Item = &'a Machine> {
+        self.answers.iter().filter(|(_, it)| *it == Answer::Member).map(|(machine, _)| *machine)
+    }
+
+    /// Whether all other machines answer, and hold no data.
+    pub fn are_others_blank(&self) -> bool {
+        self.others().all(|(_, answer)| *answer == Answer::Blank)
+    }
+
+    fn others(&self) -> impl Iterator<Item = &(&'a Machine, Answer)> {
+        self.answers.iter().filter(|(machine, _)| Some(*machine) != self.own)
+    }
+}
+
+impl Answer {
+    fn of(machine: &Machine, status: Option<&Status>) -> Self {
+        match status {
+            None => Self::None(format!("does not answer at {}", machine.address)),
+            Some(status) if status.role != RoleName::Blank => Self::Member,
+            Some(status) if status.member.id.0 != machine.id => {
+                Self::None(format!("answers as node {}, not {}", status.member.id, machine.id))
+            }
+            Some(_) => Self::Blank,
+        }
+    }
+}
+
+impl fmt::Display for RollCall<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let describe = |(machine, answer): &(&Machine, Answer)| {
+            let state = match answer {
+                Answer::Blank => "runs without data",
+                Answer::Member => "belongs to a cluster",
+                Answer::None(why) => why,
+            };
+            format!("{} {state}", machine.name)
+        };
+        f.write_str(&self.others().map(describe).collect::<Vec<_>>().join(", "))
+    }
+}

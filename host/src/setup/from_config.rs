@@ -1,0 +1,176 @@
+//! `coracle init --from-config`: forms the cluster that a configuration file describes, or joins it.
+//!
+//! One server forms it alone, as in `init`, and the waiting nodes of the others join. Any server may do
+//! so, but never two: each first silences its own node, and then needs all others to answer as blank.
+
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+use coracle_disk::DiskError;
+use coracle_server::is_of_member;
+use coracle_store::Client;
+
+use super::aside::{Position, explain};
+use super::site::{self, Site};
+use super::unit::{self, Paused};
+use super::{MachineArguments, address, config, init};
+use crate::os::{Instant, thread};
+use crate::settings::config_file::{ConfigFile, Machine};
+use crate::settings::key;
+use crate::settings::roll_call::RollCall;
+use crate::text::print::complain;
+
+/// Makes sure that the file's cluster exists, and that this machine's node is a member.
+///
+/// # Errors
+/// They say what to do. The command can always be repeated.
+pub fn run(site: &Site, arguments: &MachineArguments, force: bool) -> io::Result<()> {
+    let file = site.existing()?.ok_or_else(|| {
+        let path = site.path.display();
+        io::Error::other(format!("there is no {path}: write it, or leave out --from-config"))
+    })?;
+    let own = arguments.check_same(&file)?;
+    site.account()?;
+    unit::check_reachable(site, &file.data_dir)?;
+    config::check(&file)?;
+    if !site::holds_data(&file.data_dir)? {
+        site::hand_over(&file.data_dir, site.account()?)?;
+    }
+    // The others need its answer, also after this command has given up.
+    let is_running = unit::launch(site, &file, arguments, false)?.is_some();
+    let founder = Founder { site, file: &file, own, force };
+    // Reading the directory would lock out a node that is just opening it.
+    if !is_running && founder.holds_data()? {
+        complain(ALREADY);
+    } else {
+        founder.await_cluster(arguments.timeout())?;
+    }
+    unit::start(site, &file, arguments, false)
+}
+
+struct Founder<'a> {
+    site: &'a Site,
+    file: &'a ConfigFile,
+    own: &'a Machine,
+    force: bool,
+}
+
+impl Founder<'_> {
+    /// Returns once a cluster exists, which this machine may have formed.
+    fn await_cluster(&self, timeout: Duration) -> io::Result<()> {
+        let (begun, mut blank_since, mut told) = (Instant::now(), None, String::new());
+        loop {
+            let call = RollCall::take(self.file, PROBE)?;
+            if let Some(first) = call.members().next() {
+                match call.members().any(|it| it == self.own) {
+                    true => complain(ALREADY),
+                    false => complain(format_args!("Joining the cluster of {}.", first.name)),
+                }
+                return Ok(());
+            }
+            self.check_list()?;
+            blank_since = call.are_others_blank().then(|| blank_since.unwrap_or_else(Instant::now));
+            let is_late = begun.elapsed() >= timeout;
+            let is_turn =
+                blank_since.is_some_and(|since| is_late || since.elapsed() >= self.delay());
+            if is_turn && !self.own.witness {
+                if self.form()? {
+                    return Ok(());
+                }
+                blank_since = None;
+            }
+            let state = call.to_string();
+            if is_late {
+                return Err(self.unformed(&call));
+            }
+            if state != told {
+                complain(format_args!("Waiting for a cluster: {state}."));
+                told = state;
+            }
+            thread::sleep(PAUSE);
+        }
+    }
+
+    /// Whether the directory is known to belong to a cluster. A running node tells that itself.
+    fn holds_data(&self) -> io::Result<bool> {
+        match Position::read(&self.file.data_dir) {
+            Err(DiskError::InUse(_)) => Ok(false),
+            position => Ok(position.map_err(explain)?.is_some()),
+        }
+    }
+
+    /// With fewer machines, too few lost disks would look like a new cluster.
+    fn check_list(&self) -> io::Result<()> {
+        let (path, listed) = (self.file.path.display(), &self.file.listed);
+        let why = if listed.len() < LEAST_MACHINES {
+            format!("at least {LEAST_MACHINES} machines")
+        } else if 2 * listed.iter().filter(|it| it.witness).count() > listed.len() {
+            "at least as many servers as witnesses".to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(io::Error::other(format!(
+            "no listed machine answers from a cluster, and to form one, {path} must list {why}"
+        )))
+    }
+
+    /// How long this server lets those with lower ids go first. Two at once would only stop each other.
+    fn delay(&self) -> Duration {
+        let earlier = self.file.listed.iter().filter(|it| !it.witness && it.id < self.own.id);
+        earlier.map(|_| HEAD_START).sum()
+    }
+
+    /// Forms the cluster, unless a machine is no longer blank or no longer answers.
+    fn form(&self) -> io::Result<bool> {
+        let Self { site, file, own, force } = *self;
+        let paused = Paused::new(site)?;
+        let bound = address::bind_own(file, own).map_err(|error| match error.kind() {
+            ErrorKind::AddrInUse => io::Error::other(format!(
+                "all other machines are ready for a new cluster, but the port of {} is in use: stop \
+                 this machine's node, repeat this command, and start the node again",
+                own.address
+            )),
+            _ => error,
+        })?;
+        let is_member = |_, start: &[u8]| is_of_member(start);
+        if !force && let Some(from) = init::listen(&bound.socket, init::LISTENING, is_member)? {
+            return Err(io::Error::other(format!(
+                "{from} sends to this address, so this machine seems to belong to a cluster; nothing was \
+                 changed. To go back into it, list one of its servers under [machines]. To create a second \
+                 cluster, pass --force"
+            )));
+        }
+        if self.holds_data()? || !RollCall::take(file, PROBE)?.are_others_blank() {
+            return Ok(false);
+        }
+        let keys = file.key_file.as_deref().map(key::open_default).transpose()?;
+        let machines = file.listed.clone();
+        let prepare = move |client: &mut Client| init::prepare_store(client, machines);
+        let formed = init::run_alone(file, bound, own.id, keys.as_ref(), true, prepare);
+        // Even after a failure, the node's user must own what was written.
+        site::hand_over(&file.data_dir, site.account()?)?;
+        formed?;
+        paused.keep();
+        complain(format_args!("Created a cluster with {} at {}.", own.name, own.address));
+        Ok(true)
+    }
+
+    fn unformed(&self, call: &RollCall<'_>) -> io::Error {
+        let remedy = if call.are_others_blank() {
+            "Run this command on a server, and then repeat it here"
+        } else {
+            "A new one forms only when all listed machines answer: check that their nodes run with the same \
+             key, and that firewalls let UDP through. Then repeat this command"
+        };
+        io::Error::other(format!("there is no cluster yet: {call}. {remedy}"))
+    }
+}
+
+/// The fewest machines of which this command forms a cluster.
+pub const LEAST_MACHINES: usize = 3;
+const ALREADY: &str = "This machine already belongs to a cluster.";
+/// How long a node that runs may take to answer.
+const PROBE: Duration = Duration::from_secs(2);
+/// Enough for another server to finish a roll call and to stop its node.
+const HEAD_START: Duration = Duration::from_secs(3);
+const PAUSE: Duration = Duration::from_millis(500);
