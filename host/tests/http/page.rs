@@ -243,7 +243,8 @@ fn an_operator_sees_who_holds_a_service_its_failover_and_a_witness() {
 
     // The last verdict must not outlive its source.
     third.node = None;
-    shows("summary", "Critical: services and locks are unknown");
+    shows("summary", "Critical: commands and reads fail: no majority");
+    shows("details", "; services and locks are unknown.");
     second.node = None;
     shows("summary", "Unknown: no report from this node");
 }
