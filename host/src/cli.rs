@@ -25,6 +25,8 @@ use crate::node::NodeArguments;
 use crate::node::environment;
 use crate::operate::backup::BackupArguments;
 use crate::operate::health::HealthArguments;
+#[cfg(feature = "etcd")]
+use crate::operate::import::ImportArguments;
 use crate::operate::inspect::InspectArguments;
 use crate::operate::member::{MemberArguments, TransferArguments};
 use crate::operate::recover::RecoverArguments;
@@ -82,6 +84,8 @@ impl Action {
             Self::Board(arguments) => arguments.uses_keys(),
             #[cfg(feature = "http")]
             Self::Certificates(_) => false,
+            #[cfg(feature = "etcd")]
+            Self::Import(_) => false,
             _ => !matches!(
                 self,
                 Self::Holds(_)
@@ -290,6 +294,19 @@ pub enum Action {
     ///
     /// Exit status: 0 saved; 1 not saved; 4 saved, but the answer could not be written.
     Backup(BackupArguments),
+    /// Copy a running etcd into a backup, to move from it to coracle
+    ///
+    /// Stop the clients of etcd, run this, and pass FILE to `coracle restore`. It only reads from
+    /// etcd, and copies all keys of the v3 API as of one revision. They keep their revisions and
+    /// versions. Their leases run out after the restore, and cannot be renewed. Users, roles and
+    /// earlier revisions are not copied.
+    ///
+    /// If anything exceeds the limits of coracle, it is named, and no file is written. To find that
+    /// out in advance, run the command while the clients still work.
+    ///
+    /// Exit status: 0 saved; 1 not saved; 4 saved, but the answer could not be written.
+    #[cfg(feature = "etcd")]
+    Import(ImportArguments),
     /// Create a new cluster from a backup
     ///
     /// Run `systemctl disable --now coracle` on all other machines, witnesses too. Then run this on
@@ -429,6 +446,7 @@ fn explain_subcommand(error: clap::Error) -> clap::Error {
     let unknown = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string);
     let (name, feature) = match unknown.as_deref() {
         Some(name @ "zeromq-node") => (name, "zeromq"),
+        Some(name @ "import") => (name, "etcd"),
         Some(name @ "service") if cfg!(all(target_os = "linux", not(feature = "service"))) => {
             (name, "service")
         }

@@ -123,6 +123,8 @@ fn run(action: Action) -> ExitCode {
         Action::Inspect(arguments) => operate::inspect::run(&arguments),
         Action::Recover(arguments) => operate::recover::run(&arguments),
         Action::Backup(arguments) => operate::backup::run(&arguments),
+        #[cfg(feature = "etcd")]
+        Action::Import(arguments) => operate::import::run(&arguments),
         Action::Restore(arguments) => operate::restore::run(&arguments),
         Action::Status(arguments) => operate::status::run(&arguments),
         Action::Member(arguments) => operate::member::run(&arguments),
@@ -168,6 +170,8 @@ const fn usual_level(action: &Action) -> LevelFilter {
         | Action::Floor(_) => LevelFilter::Warn,
         #[cfg(feature = "http")]
         Action::Certificates(_) => LevelFilter::Warn,
+        #[cfg(feature = "etcd")]
+        Action::Import(_) => LevelFilter::Warn,
         #[cfg(target_os = "linux")]
         Action::Guard(_) => LevelFilter::Warn,
         #[cfg(all(target_os = "linux", feature = "service"))]

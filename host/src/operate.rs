@@ -2,6 +2,8 @@
 
 pub mod backup;
 pub mod health;
+#[cfg(feature = "etcd")]
+pub mod import;
 pub mod inspect;
 pub mod member;
 pub mod recover;

@@ -34,6 +34,8 @@ mod error;
 mod feed;
 mod grpc;
 mod health;
+#[doc(hidden)] // For `coracle-host`.
+pub mod import;
 mod json;
 mod kv;
 mod lease;

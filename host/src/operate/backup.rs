@@ -32,14 +32,19 @@ pub struct BackupArguments {
 
 /// Takes a backup and writes it.
 pub fn run(arguments: &BackupArguments) -> ExitCode {
-    let name = if arguments.file == Path::new("-") {
+    save(&arguments.file, || download(arguments))
+}
+
+/// Writes the backup that `take` returns, and reports the outcome.
+pub fn save(file: &Path, take: impl FnOnce() -> Result<Backup, String>) -> ExitCode {
+    let name = if file == Path::new("-") {
         "standard output".to_owned()
     } else {
-        arguments.file.display().to_string()
+        file.display().to_string()
     };
     let unwritable = |error| format!("cannot write {name}: {error}");
-    let saved = Destination::open(&arguments.file).map_err(unwritable).and_then(|destination| {
-        let backup = download(arguments)?;
+    let saved = Destination::open(file).map_err(unwritable).and_then(|destination| {
+        let backup = take()?;
         destination.write(&backup).map_err(unwritable)?;
         Ok((backup, destination))
     });
@@ -67,13 +72,8 @@ fn download(arguments: &BackupArguments) -> Result<Backup, String> {
     let mut client = Client::new(session);
     let bar = progress::show(&mut client);
     if !io::stderr().is_terminal() {
-        let mut reported = Instant::now();
-        client.on_progress(move |done, total| {
-            if reported.elapsed() >= REPORT_INTERVAL {
-                reported = Instant::now();
-                complain(format_args!("received {done} of {total} bytes"));
-            }
-        });
+        let mut log = log_progress("bytes");
+        client.on_progress(move |done, total| log(done as u64, total as u64));
     }
     let backup = client.backup();
     bar.finish_and_clear();
@@ -81,6 +81,17 @@ fn download(arguments: &BackupArguments) -> Result<Backup, String> {
         StoreError::Failure(failure) => failure.why(),
         error => error.to_string(),
     })
+}
+
+/// Reports a long download in lines, unless a terminal shows a bar.
+pub fn log_progress(unit: &'static str) -> impl FnMut(u64, u64) {
+    let mut reported = Instant::now();
+    move |done, total| {
+        if reported.elapsed() >= REPORT_INTERVAL && !io::stderr().is_terminal() {
+            reported = Instant::now();
+            complain(format_args!("received {done} of {total} {unit}"));
+        }
+    }
 }
 
 /// Where a backup goes.

@@ -7,6 +7,8 @@ use std::time::{Duration, SystemTime};
 use coracle::{EntryId, Epoch, Index, Moment, StateMachine, Term, Time};
 
 use crate::Store;
+use crate::encoding::encode_moment;
+use crate::mvcc::{Import, Misfit};
 
 /// A consistent copy of a store, with a verified checksum.
 ///
@@ -92,6 +94,25 @@ impl Backup {
         // A file may hold the position of a witness, which is stale or zero.
         header.last.term = header.last.term.max(Term(1));
         header.last.index = header.last.index.max(moment.index).max(Index(1));
+        Ok(Self { bytes, header, moment })
+    }
+
+    /// Makes a backup of another system's keys. `epoch` identifies that system.
+    ///
+    /// # Errors
+    /// Everything that does not fit the store.
+    #[doc(hidden)] // For `coracle-etcd`.
+    pub fn imported(import: Import, epoch: Epoch) -> Result<Self, Vec<Misfit>> {
+        let (misfits, moment) = (import.misfits(), import.moment());
+        if !misfits.is_empty() {
+            return Err(misfits);
+        }
+        let mut bytes = [vec![0; HEADER_BYTES], encode_moment(moment)].concat();
+        import.write(&mut bytes);
+        let last = EntryId { term: Term(1), index: moment.index };
+        let header = Header::new(epoch, last, (bytes.len() - HEADER_BYTES) as u64);
+        bytes[..HEADER_BYTES].copy_from_slice(&header.encode());
+        bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
         Ok(Self { bytes, header, moment })
     }
 
@@ -240,12 +261,14 @@ const MOMENT_BYTES: usize = 1 + 2 * 8;
 pub(crate) const CHECKSUM_BYTES: usize = 4;
 
 #[cfg(test)]
+mod imports;
+
+#[cfg(test)]
 mod tests {
     use coracle_machines::Number;
 
     use super::*;
     use crate::STANDARD_CAPACITY;
-    use crate::encoding::encode_moment;
 
     fn backup(level: u8, snapshot: &[u8]) -> Backup {
         let moment = Moment { index: Index(9), time: Time(1234), level };

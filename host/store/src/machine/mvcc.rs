@@ -11,6 +11,7 @@
 
 mod apply;
 mod command;
+mod import;
 mod past;
 mod removals;
 mod view;
@@ -21,6 +22,8 @@ pub use command::{
     Target, encode_release, encode_renewal, encode_time_left,
 };
 pub(super) use command::{RAISE, is_granted};
+#[doc(hidden)] // For `coracle-etcd`.
+pub use import::{Foreign, Import, Lifetime, Misfit};
 pub use past::{Past, Revision, RevisionError, Update};
 pub(super) use removals::Removals;
 pub use view::{Item, Outcome, Receipt, View};

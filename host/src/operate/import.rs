@@ -1,0 +1,164 @@
+//! `coracle import`: copies a running etcd into a backup.
+
+use std::io::{self, IsTerminal, Write as _};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use bytesize::ByteSize;
+use clap::Args;
+use coracle_etcd::import::{Copied, CopyError, Endpoint, Login, Source, Tls};
+use coracle_machines::store::Capacity;
+use coracle_store::Backup;
+use coracle_store::memory::suitable_limit;
+
+use crate::operate::backup;
+use crate::settings::sizes::{STORE_BYTES, STORE_KEYS, parse_size, store_capacity};
+use crate::settings::{config_file, memory};
+use crate::setup::invitation::Hidden;
+use crate::text::print::complain;
+use crate::text::progress::Meter;
+use crate::text::timing::Span;
+
+/// Arguments of `coracle import`. Those for etcd have the names that etcdctl gives them.
+#[derive(Args)]
+pub struct ImportArguments {
+    /// Backup to write, or - for standard output
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Client URLs of etcd's members; the first that answers is used
+    #[arg(long, value_name = "URL,...", required = true, value_delimiter = ',')]
+    endpoints: Vec<Endpoint>,
+    /// Use TLS, and trust the authorities in this file
+    #[arg(long, value_name = "FILE")]
+    cacert: Option<PathBuf>,
+    /// Client certificate for etcd
+    #[arg(long, value_name = "FILE", requires_all = ["cacert", "key"])]
+    cert: Option<PathBuf>,
+    /// Private key of that certificate
+    #[arg(long, value_name = "FILE", requires = "cert")]
+    key: Option<PathBuf>,
+    /// User of etcd who may read all keys. Without a password, it is read from standard input
+    #[arg(long, value_name = "NAME[:PASSWORD]")]
+    user: Option<String>,
+    /// Size limit of the new store [default: that of this machine's node, or what `coracle init`
+    /// would choose here]
+    #[arg(long, value_name = "BYTES", value_parser = parse_size)]
+    store_bytes: Option<u64>,
+    /// Maximum keys in the new store [default: that of this machine's node, or 1048576]
+    #[arg(long, value_name = "COUNT")]
+    store_keys: Option<u64>,
+    /// How long to wait for each answer [default: 30s]
+    #[arg(long, value_name = "TIME")]
+    timeout: Option<Span>,
+}
+
+/// Copies etcd and writes the backup.
+pub fn run(arguments: &ImportArguments) -> ExitCode {
+    backup::save(&arguments.file, || copy(arguments))
+}
+
+fn copy(arguments: &ImportArguments) -> Result<Backup, String> {
+    let capacity = capacity(arguments).map_err(|error| error.to_string())?;
+    let login = arguments.user.as_deref().map(login).transpose();
+    let identity = arguments.cert.clone().zip(arguments.key.clone());
+    let source = Source {
+        endpoints: arguments.endpoints.clone(),
+        tls: arguments.cacert.clone().map(|authorities| Tls { authorities, identity }),
+        login: login.map_err(|error| format!("cannot read the password: {error}"))?,
+        timeout: arguments.timeout.map_or(TIMEOUT, Duration::from),
+    };
+    // The size is known only afterwards.
+    let (meter, mut log) = (Meter::new(u64::MAX), backup::log_progress("keys"));
+    let progress = |done, total| {
+        meter.count_keys(usize::try_from(done).unwrap_or(usize::MAX), Some(total));
+        log(done, total);
+    };
+    let copied = meter.during("copying etcd", || source.copy(capacity, progress));
+    let copied = copied.map_err(explain)?;
+    describe(&copied, capacity);
+    Ok(copied.backup)
+}
+
+/// The limits of the cluster that will be restored, as far as this machine can tell.
+fn capacity(arguments: &ImportArguments) -> io::Result<Capacity> {
+    let file = match config_file::current() {
+        // `restore` will create it.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        file => file?,
+    };
+    let usual = match file.filter(|file| file.own().is_some_and(|own| !own.witness)) {
+        Some(file) => store_capacity(file)?,
+        None => Capacity {
+            keys: STORE_KEYS,
+            bytes: memory::available().map_or(STORE_BYTES, suitable_limit),
+        },
+    };
+    Ok(Capacity {
+        keys: arguments.store_keys.unwrap_or(usual.keys),
+        bytes: arguments.store_bytes.unwrap_or(usual.bytes),
+    })
+}
+
+fn login(user: &str) -> io::Result<Login> {
+    let (name, password) = match user.split_once(':') {
+        Some((name, password)) => (name, password.to_owned()),
+        None => (user, read_password(user)?),
+    };
+    Ok(Login { name: name.to_owned(), password })
+}
+
+fn read_password(user: &str) -> io::Result<String> {
+    let hidden = io::stdin().is_terminal().then(Hidden::new).transpose()?;
+    if hidden.is_some() {
+        write!(io::stderr(), "Password of {user}: ")?;
+    }
+    let line = io::stdin().lines().next();
+    if hidden.is_some() {
+        writeln!(io::stderr())?;
+    }
+    line.unwrap_or_else(|| Err(io::Error::other("standard input is empty")))
+}
+
+fn explain(error: CopyError) -> String {
+    let misfits = match error {
+        CopyError::Unreadable(why) => return why,
+        CopyError::Misfits(misfits) => misfits,
+    };
+    let mut text = "etcd holds what does not fit:".to_owned();
+    text.extend(misfits.iter().take(SHOWN_MISFITS).map(|misfit| format!("\n  {misfit}")));
+    if misfits.len() > SHOWN_MISFITS {
+        text += &format!("\n  and {} more", misfits.len() - SHOWN_MISFITS);
+    }
+    text
+}
+
+fn describe(copied: &Copied, capacity: Capacity) {
+    let Copied { backup, used, leases, has_large_values, latest } = copied;
+    let (keys, revision) = (counted(used.keys, "key"), backup.version());
+    let (leases, bytes) = (counted(*leases as u64, "lease"), ByteSize(used.bytes));
+    complain(format_args!(
+        "copied {keys} and {leases}, which take {bytes} of a store of {}",
+        ByteSize(capacity.bytes)
+    ));
+    if used.keys == 0 {
+        complain("warning: etcd has no keys in its v3 API; those of the v2 API are not copied");
+    }
+    if *has_large_values {
+        complain("warning: some values exceed 1 MiB: give the servers `etcd-large = true`");
+    }
+    if *latest > revision {
+        complain(format_args!(
+            "warning: etcd went on from revision {revision} to {latest} during the copy, and the \
+             backup lacks those changes. Unless only leases have expired, stop its clients and \
+             repeat the command"
+        ));
+    }
+}
+
+fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const SHOWN_MISFITS: usize = 100;
