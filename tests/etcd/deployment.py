@@ -43,6 +43,12 @@ def block(page: Path, language: str) -> str:
     return textwrap.dedent(text)
 
 
+def command(page: Path, start: str) -> str:
+    """The arguments of the only `sudo coracle` command in a page's text that start like this."""
+    (text,) = re.findall(rf"`sudo coracle ({start} .*?)`", page.read_text())
+    return str(text)
+
+
 class Member(Host):
     """A host that runs a node, with all its files in `home`."""
 
@@ -69,6 +75,21 @@ class Member(Host):
 
     def start_node(self) -> None:
         self.start("coracle", *self.coracle, "node", "--no-console", "--log=info")
+
+    def start_etcd(self, url: str, *flags: str) -> None:
+        """Starts one of three members of etcd, which serves clients at this URL."""
+        peers = ",".join(f"{place}=http://10.0.0.{place}:2380" for place in (1, 2, 3))
+        peer = f"http://{self.address}:2380"
+        common = f"""--name={self.place} --data-dir=etcd --initial-cluster={peers} --listen-peer-urls={peer}
+            --initial-advertise-peer-urls={peer} --listen-client-urls={url} --advertise-client-urls={url}"""
+        self.start("etcd", *self.inside, self.options.etcd, *common.split(), *flags)
+
+    def stop(self, *names: str) -> None:
+        """Ends these processes in order, if they were started."""
+        for name in names:
+            if process := self.processes.pop(name, None):
+                process.terminate()
+                process.wait(PATIENCE)
 
     def die(self) -> None:
         self.unplug()
