@@ -28,6 +28,8 @@ def unsafe_containers(it: Office) -> None:
         "script": "sh /opt/start",
         "detached": "sh /opt/detach\nExecStopPost=docker rm --force stray",
         "client": RUN,
+        "policy": f"{RUN.replace('--rm', '--restart=always')}\nExecStop=docker rm --force stray",
+        "strict": f"{RUN}\nExecStop=/usr/bin/docker stop stray",
         "scoped": "podman run --rm --network none localhost/box /bin/busybox sleep 7003",
     }.items():
         first.write(f"/etc/systemd/system/{unit}.service", f"[Service]\nExecStart={command}\nTimeoutStopSec=1\n")
@@ -35,6 +37,8 @@ def unsafe_containers(it: Office) -> None:
         (f"-- {RUN}", "Run it in a unit"),
         ("--unit client", "add --watchdog"),
         ("--unit client --watchdog /var/watchdog", "Give it an ExecStop="),
+        ("--unit policy --watchdog /var/watchdog", "remove --restart"),
+        ("--unit strict --watchdog /var/watchdog", "fails when the container is gone"),
         ("--unit docker.socket --unit docker", "leaves its containers running"),
         ("--unit script", "docker.service runs a container for it"),
         ("--unit detached", "docker.service runs a container for it"),
@@ -72,9 +76,18 @@ def unconfirmed_stops(it: Office) -> None:
     want(not it.parts(first, "volume") and is_fed(first), "a stop that succeeds at last is not accepted")
 
     it.await_order()
-    done(second, "sh", "-c", "seq 100 >/run/failures")
-    second.start("coracle", "service", "move", "volume")
+    add(it, "spare", "--watchdog", "/var/watchdog", "--address", "10.0.0.103/24")
+    done(first, "sh", "-c", "systemctl kill --signal=KILL coracle-service@spare; coracle service remove spare")
+    done(second, "coracle", "service", "remove", "spare")
+    time.sleep(8)
+    want(is_fed(first), "a service that was removed after its agent died starves the watchdog")
+
+    # The next agent must stop the old definition, although the file has another.
+    file = "/etc/coracle/services/volume.toml"
+    done(second, "sh", "-c", f"seq 100 >/run/failures && sed -i s/volume.service/spare.service/ {file}")
+    done(second, "systemctl", "kill", "--signal=KILL", "coracle-service@volume")
     until(lambda: "volume: stuck" in it.listing(), "stuck service", pause=0.1)
+    done(second, "sed", "-i", "s/spare.service/volume.service/", file)
     it.await_reset(second)
     print("stops are repeated after a crash or a failure, and three failures end in a reset", flush=True)
 

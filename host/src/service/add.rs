@@ -47,16 +47,19 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
         _ if given.definition.resources.is_empty() => refuse("service", NO_RESOURCE.to_owned()),
         _ => with_default_ttl(&site, given, old.as_ref())?,
     };
-    let known =
-        suitable::check(&site, &spec, old.as_ref().map(|old| &old.definition), !arguments.existing)
-            .map_err(|why| Error::other(format!("{why}; nothing happened")))?;
+    // A file that was only copied here has passed no check, and owns no address.
+    let was_added = !arguments.existing || site.lock_agent()?.is_none();
+    let running = control::definition(&site)?;
+    let earlier = running.as_ref().or(old.as_ref().filter(|_| was_added).map(|it| &it.definition));
+    let known = suitable::check(&site, &spec, earlier)
+        .map_err(|why| Error::other(format!("{why}; nothing happened")))?;
     if let Some(flaw) = flaws::of_ttl(&site, &spec.definition)? {
         complain(format_args!("warning: {flaw}"));
     }
     let name = &site.service;
-    let change = Change::find(&site, &spec, old.as_ref())?;
+    let change = Change::find(&site, &spec, old.as_ref(), running.as_ref())?;
     if let Change::Restart(part) = change
-        && known.is_in_maintenance
+        && (known.is_in_maintenance || control::ask(&site, Request::IsInMaintenance)? == Some(true))
     {
         return Err(Error::other(format!(
             "changing {part} would stop {name}, which is in maintenance: end that first with \
@@ -99,7 +102,8 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
         && let Some(why) = await_flaw(&examiner, &spec.definition)?
     {
         if spec.definition.watchdog.is_none() {
-            return Err(undo(systemd.as_ref(), &site, old.as_ref(), &why)?);
+            let old = old.as_ref().filter(|_| !arguments.existing);
+            return Err(undo(systemd.as_ref(), &site, old, &why)?);
         }
         // A stop that cannot be confirmed would reset the machine.
         complain(format_args!("warning: {why}"));
@@ -109,8 +113,13 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
 }
 
 impl Change {
-    fn find(site: &Site, new: &Spec, old: Option<&Spec>) -> io::Result<Self> {
-        Ok(match control::definition(site)? {
+    fn find(
+        site: &Site,
+        new: &Spec,
+        old: Option<&Spec>,
+        running: Option<&Definition>,
+    ) -> io::Result<Self> {
+        Ok(match running {
             Some(running) => {
                 running.needs_restart(&new.definition).map_or(Self::Live, Self::Restart)
             }

@@ -183,6 +183,8 @@ fn container_starts(processes: &[Process]) -> BTreeMap<&str, u64> {
         let name = group.rsplit('/').next().unwrap_or_default();
         let is_ordinary = ["", "init.scope"].contains(&name)
             || name.starts_with("session-")
+            // It has entered this machine's namespaces from outside.
+            || group.starts_with("/..")
             || group.starts_with("/system.slice/") && group.contains(".service")
             || [".service", ".socket", ".mount", ".swap"].iter().any(|kind| name.ends_with(kind));
         if !is_ordinary {

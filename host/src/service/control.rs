@@ -22,6 +22,8 @@ pub enum Request {
     Definition,
     /// Whether the service runs here, under a valid lock.
     IsActive,
+    /// Whether the service was in maintenance when the cluster last answered.
+    IsInMaintenance,
     /// Read the definition's file again.
     Reload,
 }

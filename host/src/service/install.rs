@@ -38,6 +38,11 @@ pub fn stop_agent(systemd: &Systemd, site: &Site) -> io::Result<()> {
     let agent = agent_unit(&site.service);
     if systemd.directory().join(&agent).exists() {
         systemd.control(&["stop", &agent])?;
+        // It had died, so another must confirm the stop.
+        if site.unconfirmed()?.is_some() {
+            systemd.control(&["start", &agent])?;
+            systemd.control(&["stop", &agent])?;
+        }
     }
     Ok(())
 }

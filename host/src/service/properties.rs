@@ -47,7 +47,12 @@ impl Properties {
 
     /// Whether it has a stop command of its own whose failure is not ignored.
     pub fn has_decisive_stop(&self) -> bool {
-        self.stop_commands().any(|command| command.contains("; ignore_errors=no ;"))
+        self.decisive_stops().next().is_some()
+    }
+
+    /// Those commands.
+    pub fn decisive_stops(&self) -> impl Iterator<Item = &str> {
+        self.stop_commands().filter(|command| command.contains("; ignore_errors=no ;"))
     }
 
     fn stop_commands(&self) -> impl Iterator<Item = &str> {

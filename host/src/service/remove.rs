@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use coracle_service::{View, changes};
 
+use super::control::{self, Request};
 use super::site::{self, Site};
 use super::{commit, connect, install, list};
 use crate::settings::servers::ServersArguments;
@@ -20,6 +21,15 @@ pub fn here(name: &str) -> io::Result<ExitCode> {
             "{name} is not defined here: there is no {}. For a machine that is gone, pass --machine",
             path.display()
         )));
+    }
+    if control::ask(&site, Request::IsInMaintenance)? == Some(true) {
+        let view = list::find(&mut connect(&ServersArguments::default())?, name)?;
+        if view.holder() == Some(&site.machine) && view.reports.len() > 1 {
+            return Err(Error::other(format!(
+                "no other machine takes {name} during its maintenance: end that first with `coracle \
+                 service maintenance off --service {name}`; nothing happened"
+            )));
+        }
     }
     undefine(&site)?;
     for unit in old.iter().flat_map(|old| old.definition.units()) {
@@ -53,6 +63,13 @@ pub fn undefine(site: &Site) -> io::Result<()> {
     let systemd = Systemd::find(&site.config.path);
     systemd.iter().try_for_each(|systemd| install::stop_agent(systemd, site))?;
     site.require_no_agent()?;
+    if site.unconfirmed()?.is_some() {
+        let name = &site.service;
+        return Err(Error::other(format!(
+            "the last agent has not confirmed that {name} has stopped: start `coracle service run \
+             {name}`, and stop it again"
+        )));
+    }
     systemd.iter().try_for_each(|systemd| install::uninstall(systemd, site))?;
     site::delete(&site.path())?;
     if let Err(why) = forget(site) {

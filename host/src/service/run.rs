@@ -9,8 +9,10 @@ mod readiness;
 mod resources;
 
 use std::env;
+use std::fs::File;
 use std::io::{self, Error};
-use std::process::ExitCode;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
@@ -41,31 +43,57 @@ use resources::Resources;
 /// Runs the agent of a service until a signal.
 pub fn run(name: &str, servers: &ServersArguments) -> io::Result<ExitCode> {
     let site = Site::new(name)?;
-    let spec = SharedSpec(Arc::new(Mutex::new(site.require()?)));
+    let defined = site.require();
     let record = site.lock_agent()?;
     let record = record.ok_or_else(|| Error::other(format!("{name} has an agent already")))?;
+    let differs = |old: &Spec| {
+        !defined.as_ref().is_ok_and(|new| old.definition.needs_restart(&new.definition).is_none())
+    };
+    let Some(old) = site.unconfirmed()?.filter(differs) else {
+        return run_agent(&site, defined?, record, servers, false).map(|()| ExitCode::SUCCESS);
+    };
+    say(name, "its definition has changed: stopping what the last agent has left first");
+    run_agent(&site, old, record, servers, true)?;
+    if signals::is_wanted() {
+        return Ok(ExitCode::SUCCESS);
+    }
+    // The old definition's threads end with this image.
+    let mut words = env::args_os();
+    Err(Command::new("/proc/self/exe").arg0(words.next().unwrap_or_default()).args(words).exec())
+}
+
+/// Runs an agent until a signal, or if it `only_stops`, until the service has stopped.
+fn run_agent(
+    site: &Site,
+    spec: Spec,
+    record: File,
+    servers: &ServersArguments,
+    only_stops: bool,
+) -> io::Result<()> {
+    site.set_unconfirmed(Some(&spec))?;
+    let (name, spec) = (&site.service, SharedSpec(Arc::new(Mutex::new(spec))));
     let definition = spec.get().definition;
     // An agent that was started by hand need not be the program that the units name.
     let systemd =
         Systemd::find(&site.config.path).filter(|_| env::var_os("NOTIFY_SOCKET").is_some());
-    if let Some(Err(why)) = systemd.as_ref().map(|it| install::refresh(it, &site, &definition)) {
+    if let Some(Err(why)) = systemd.as_ref().map(|it| install::refresh(it, site, &definition)) {
         log::warn!("{name}: its units may be those of an earlier version: {why}");
     }
-    let cluster = Cluster::new(&site, servers.look_up()?);
-    let units = Units::of(&site, &definition)?.map(Arc::new);
-    let examiner = Examiner::new(&site, &definition)?;
+    let cluster = Cluster::new(site, servers.look_up()?);
+    let units = Units::of(site, &definition)?.map(Arc::new);
+    let examiner = Examiner::new(site, &definition)?;
     let (sender, inputs) = channel();
     let inbox = Inbox(sender);
     heed_signals(systemd, inbox.clone())?;
-    serve(&site, spec.clone(), inbox.clone())?;
+    serve(site, spec.clone(), inbox.clone())?;
     logging::hurry();
     let watchdog = |path| Watchdog::new(path, &hold::own_directory(), &site.unique_name());
     let mut runner = Runner {
         spec: spec.clone(),
         flaws: Vec::new(),
         hook_failure: None,
-        announcer: Announcer::new(&site, spec.clone(), inbox.clone())?,
-        readiness: Readiness::watch(&site, &spec, units.clone(), &inbox)?,
+        announcer: Announcer::new(site, spec.clone(), inbox.clone())?,
+        readiness: Readiness::watch(site, &spec, units.clone(), &inbox)?,
         has_standby: false,
         details: Details::new(&definition),
         publisher: cluster.publisher()?,
@@ -83,8 +111,11 @@ pub fn run(name: &str, servers: &ServersArguments) -> io::Result<ExitCode> {
     };
     readiness::watch_flaws(site.clone(), spec, units, examiner, &inbox)?;
     cluster.watch(definition.ttl(), inbox)?;
+    if only_stops {
+        runner.agent.handle(Event::Terminate, now());
+    }
     while runner.turn()? {}
-    runner.finish().and_then(|()| site::delete(&site.socket())).map(|()| ExitCode::SUCCESS)
+    runner.finish(site)
 }
 
 /// Answers this machine's commands, with the event loop's help.
@@ -97,6 +128,7 @@ fn serve(site: &Site, spec: SharedSpec, inbox: Inbox) -> io::Result<()> {
                 return serde_json::to_value(spec.get().definition).map_err(|why| why.to_string());
             }
             Request::IsActive => Input::IsActive(reply),
+            Request::IsInMaintenance => Input::IsInMaintenance(reply),
             Request::Reload => {
                 Input::Reload(Box::new(own.require().map_err(|why| why.to_string())?), reply)
             }
@@ -161,6 +193,8 @@ enum Input {
     Hook(Option<String>),
     /// A request for whether the service runs here.
     IsActive(Sender<Answer>),
+    /// A request for whether it is in maintenance.
+    IsInMaintenance(Sender<Answer>),
     /// A request to take this definition.
     Reload(Box<Spec>, Sender<Answer>),
     /// The machine shuts down, and the service has not stopped in time.
@@ -253,6 +287,9 @@ impl Runner {
                 // The command may have given up.
                 let _sent = reply.send(Ok(is_active.into()));
             }
+            Input::IsInMaintenance(reply) => {
+                let _sent = reply.send(Ok(self.agent.report().paused.into()));
+            }
             Input::Reload(spec, reply) => {
                 let _sent = reply.send(self.reload(*spec).map(Into::into));
             }
@@ -332,7 +369,7 @@ impl Runner {
         )
     }
 
-    fn finish(self) -> io::Result<()> {
+    fn finish(self, site: &Site) -> io::Result<()> {
         let is_stopped = self.agent.feed(now()).is_some();
         let closed = self.watchdog.filter(|_| is_stopped).map_or(Ok(()), Watchdog::close);
         let mut threads = self.queue.finish();
@@ -341,7 +378,9 @@ impl Runner {
         while !threads.iter().all(JoinHandle::is_finished) && begun.elapsed() < FAREWELL {
             thread::sleep(Duration::from_millis(5));
         }
-        closed
+        closed?;
+        site::delete(&site.socket())?;
+        if is_stopped { site.set_unconfirmed(None) } else { Ok(()) }
     }
 }
 

@@ -126,6 +126,33 @@ impl Site {
         files::replace(&self.path(), &text, 0o600, None).map(drop)
     }
 
+    /// Notes that an agent runs this definition, until its stop is confirmed. Only a watchdog depends
+    /// on that: a guard ends everything else.
+    ///
+    /// # Errors
+    /// When that fails.
+    pub fn set_unconfirmed(&self, spec: Option<&Spec>) -> io::Result<()> {
+        let path = self.runtime_file("unconfirmed");
+        match spec.filter(|spec| spec.definition.watchdog.is_some()) {
+            Some(spec) => {
+                files::replace(&path, &spec.text().map_err(Error::other)?, 0o600, None).map(drop)
+            }
+            None => delete(&path),
+        }
+    }
+
+    /// The definition of an agent that runs, or has died before it confirmed the stop.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    pub fn unconfirmed(&self) -> io::Result<Option<Spec>> {
+        let path = self.runtime_file("unconfirmed");
+        match files::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            text => Spec::parse(&Source { path: &path, text: &text? }).map(Some),
+        }
+    }
+
     /// The other services of this machine.
     ///
     /// # Errors

@@ -23,14 +23,8 @@ pub struct Known {
     pub is_in_maintenance: bool,
 }
 
-/// Checks a service that is to replace `old` on this machine. If that `was_added`, and not merely
-/// copied here, it has passed the checks of its time.
-pub fn check(
-    site: &Site,
-    spec: &Spec,
-    old: Option<&Definition>,
-    was_added: bool,
-) -> io::Result<Known> {
+/// Checks a service that is to replace `old` on this machine.
+pub fn check(site: &Site, spec: &Spec, old: Option<&Definition>) -> io::Result<Known> {
     let definition = &spec.definition;
     definition.validate().map_err(Error::other)?;
     if let Some(prefer) = &definition.prefer {
@@ -60,8 +54,7 @@ pub fn check(
     }
     flaws::of_checks(spec)?.map_or(Ok(()), |why| Err(Error::other(why)))?;
     let mut known = check_cluster(site, definition)?;
-    known.is_established |=
-        was_added && old.is_some_and(|old| old.needs_restart(definition).is_none());
+    known.is_established |= old.is_some_and(|old| old.needs_restart(definition).is_none());
     let misplaced = interfaces::misplaced(&interfaces::all()?, definition);
     for flaw in Examiner::new(site, definition)?.declared_flaw()?.into_iter().chain(misplaced) {
         if !known.is_established {

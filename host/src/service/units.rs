@@ -93,7 +93,7 @@ impl Units {
             let is_bound = it.get("BindsTo").split(' ').any(|it| it == self.guard);
             let unbound = || {
                 format!(
-                    "{unit} lacks its drop-in: run `coracle service add {}` again",
+                    "{unit} lacks its drop-in: run `coracle service add {} --existing`",
                     self.service
                 )
             };

@@ -46,10 +46,11 @@ impl Examiner {
         if let Some(why) = program.and_then(|program| why_delegating(program)) {
             return Ok(self.flaw(None, &why));
         }
-        let services = self.services()?.into_iter();
-        Ok(services
-            .filter_map(|(unit, it)| self.flaw(Some((unit, &it)), &why_lasting(&it)?))
-            .next())
+        Ok(self.services()?.into_iter().find_map(|(unit, it)| {
+            let why = why_lasting(&it)?;
+            self.flaw(Some((unit, &it)), &why)
+                .or_else(|| Some(format!("{unit} {}", docker_mistake(&it)?)))
+        }))
     }
 
     /// Looks where the processes are. Unless the service `is_alone` in starting now, a new container
@@ -101,7 +102,9 @@ impl Examiner {
             (_, false, false) => {
                 "It needs self-fencing: add --watchdog /dev/watchdog, and an ExecStop="
             }
-            (_, true, false) => "Give it an ExecStop= that ends it, without a leading -",
+            (_, true, false) => {
+                "Give it an ExecStop= without a leading -, which also succeeds when nothing runs"
+            }
         };
         let name = unit.map_or("the command", |(unit, _)| unit);
         Some(format!("killing {name} does not end it, because {why}. {remedy}"))
@@ -118,6 +121,31 @@ pub fn why_lasting(unit: &Properties) -> Option<String> {
         return Some("it leaves its containers running when it stops".to_owned());
     }
     (unit.get("Type") == "oneshot").then(|| "it is of Type=oneshot".to_owned())
+}
+
+/// Two habits that a watchdog does not make safe.
+fn docker_mistake(unit: &Properties) -> Option<&'static str> {
+    let runs = |command: &str, verb| command.contains(&format!("docker {verb} "));
+    let start: Vec<_> =
+        ["ExecStartPre", "ExecStart"].iter().flat_map(|it| unit.words(it)).collect();
+    let start = start.join(" ").replace('=', " ");
+    if !runs(&start, "run") {
+        None
+    } else if ["always", "unless-stopped", "on-failure"]
+        .iter()
+        .any(|it| start.contains(&format!("--restart {it}")))
+    {
+        Some(
+            "gives its container a restart policy, so Docker would start it without the lock: remove --restart",
+        )
+    } else if unit.decisive_stops().any(|command| runs(command, "stop") || runs(command, "kill")) {
+        Some(
+            "has a stop command that fails when the container is gone, which would reset the machine: \
+             put a - before it, and add ExecStop=docker rm --force NAME",
+        )
+    } else {
+        None
+    }
 }
 
 /// On a standby there is no process to look at, and a mount or a virtual machine never shows in one.

@@ -333,6 +333,9 @@ fn checks_and_hooks_change_while_the_service_runs_and_the_rest_waits_for_its_mai
     let refused = pair.add("a", &["--ttl", "9s"]);
     assert!(refused.errors.contains("changing --ttl would stop shop"), "{refused:?}");
     assert_eq!((refused.code, pair.read("a/services/shop.toml")), (Some(1), file));
+    let _standby = pair.start("b", &["--ttl", "10s"]);
+    pair.expect(&["b: maintenance"]);
+    pair.refused("a", &["remove", "shop"], "no other machine takes shop during its maintenance");
     assert_eq!(pair.add("a", &["--ttl", "10s"]).code, Some(0));
     let is_plain = |list: String| !list.contains("warning") && !list.contains("healthy");
     assert!(eventually(|| is_plain(pair.done("a", &["list"]))));
@@ -369,6 +372,24 @@ fn a_service_that_follows_another_has_a_standby_and_shares_its_watchdog() {
         assert_eq!(pair.read("watchdog.a").ends_with('V'), is_last);
     }
     pair.expect(&["shop: running on b", "till: running on b"]);
+}
+
+#[test]
+fn the_stop_of_a_dead_agents_definition_is_confirmed_before_another_takes_its_place() {
+    let trio = Cluster::steady(&[]);
+    let pair = Pair::new("service-unconfirmed", &trio.servers());
+    let device = pair.path("watchdog");
+    fs::write(&device, "").unwrap();
+    let mut agent = pair.start("a", &["--watchdog", &device]);
+    pair.expect_runs("a\n");
+    agent.kill();
+    pair.refused("a", &["remove", "shop"], "has not confirmed that shop has stopped");
+    let mut agent = pair.start("a", &["--ttl", "10s"]);
+    pair.expect_runs("a\na\n");
+    assert!(pair.read("watchdog").ends_with(".V"), "{}", agent.errors());
+    agent.signal(Signal::TERM);
+    assert!(agent.status().success(), "{}", agent.errors());
+    pair.done("a", &["remove", "shop"]);
 }
 
 #[test]
