@@ -102,8 +102,9 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
         && let Some(why) = await_flaw(&examiner, &spec.definition)?
     {
         if spec.definition.watchdog.is_none() {
-            let old = old.as_ref().filter(|_| !arguments.existing);
-            return Err(undo(systemd.as_ref(), &site, old, &why)?);
+            let running = running.map(|definition| Spec { definition, ..spec });
+            let old = if arguments.existing { running } else { old };
+            return Err(undo(systemd.as_ref(), &site, old.as_ref(), &why)?);
         }
         // A stop that cannot be confirmed would reset the machine.
         complain(format_args!("warning: {why}"));

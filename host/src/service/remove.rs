@@ -3,7 +3,7 @@
 use std::io::{self, Error};
 use std::process::ExitCode;
 
-use coracle_service::{View, changes};
+use coracle_service::{State, View, changes};
 
 use super::control::{self, Request};
 use super::site::{self, Site};
@@ -22,14 +22,15 @@ pub fn here(name: &str) -> io::Result<ExitCode> {
             path.display()
         )));
     }
-    if control::ask(&site, Request::IsInMaintenance)? == Some(true) {
-        let view = list::find(&mut connect(&ServersArguments::default())?, name)?;
-        if view.holder() == Some(&site.machine) && view.reports.len() > 1 {
-            return Err(Error::other(format!(
-                "no other machine takes {name} during its maintenance: end that first with `coracle \
-                 service maintenance off --service {name}`; nothing happened"
-            )));
-        }
+    let is_needed = is_held_in_maintenance(&site).unwrap_or_else(|why| {
+        complain(format_args!("warning: cannot tell whether {name} is in maintenance: {why}"));
+        false
+    });
+    if is_needed {
+        return Err(Error::other(format!(
+            "no other machine takes {name} during its maintenance: end that first with `coracle \
+             service maintenance off --service {name}`; nothing happened"
+        )));
     }
     undefine(&site)?;
     for unit in old.iter().flat_map(|old| old.definition.units()) {
@@ -78,6 +79,16 @@ pub fn undefine(site: &Site) -> io::Result<()> {
         ));
     }
     Ok(())
+}
+
+/// Whether this machine has the service, and only its maintenance keeps another from taking it.
+fn is_held_in_maintenance(site: &Site) -> io::Result<bool> {
+    if control::ask(site, Request::IsInMaintenance)? != Some(true) {
+        return Ok(false);
+    }
+    let view = list::find(&mut connect(&ServersArguments::default())?, &site.service)?;
+    let is_awaited = view.reports.values().any(|report| report.state == State::Maintenance);
+    Ok(view.holder() == Some(&site.machine) && is_awaited)
 }
 
 fn forget(site: &Site) -> io::Result<()> {

@@ -70,7 +70,6 @@ fn run_agent(
     servers: &ServersArguments,
     only_stops: bool,
 ) -> io::Result<()> {
-    site.set_unconfirmed(Some(&spec))?;
     let (name, spec) = (&site.service, SharedSpec(Arc::new(Mutex::new(spec))));
     let definition = spec.get().definition;
     // An agent that was started by hand need not be the program that the units name.
@@ -111,6 +110,7 @@ fn run_agent(
     };
     readiness::watch_flaws(site.clone(), spec, units, examiner, &inbox)?;
     cluster.watch(definition.ttl(), inbox)?;
+    site.set_unconfirmed(Some(&runner.spec.get()))?;
     if only_stops {
         runner.agent.handle(Event::Terminate, now());
     }

@@ -15,6 +15,7 @@ use super::site::{self, Site, about};
 use super::unit_files::{self, CLEANED, STARTED, STOPPED};
 use super::units::Units;
 use super::unkillable::{PROPERTIES, why_lasting};
+use crate::system::files;
 use crate::system::systemd::Systemd;
 
 /// The records of one service.
@@ -63,15 +64,13 @@ impl Stops {
             record = self.read(part)?.unwrap_or(record);
         }
         let groups = record.values(CONTAINER);
-        let running = containers::count_running(&groups)?;
         let is_confirmed = match record.has_stopped() {
-            // The others may belong to somebody else.
-            true if properties.has_decisive_stop() => groups.is_empty() || running < groups.len(),
+            true if properties.has_decisive_stop() => !self.has_ended_none(part, &groups)?,
             // `docker stop` fails for a container that has ended by itself.
             false if needs_stop && (groups.is_empty() || properties.get("Type") == "oneshot") => {
                 false
             }
-            _ => running == 0,
+            _ => containers::count_running(&groups)? == 0,
         };
         if !is_confirmed {
             return Err(Error::other(format!(
@@ -92,6 +91,22 @@ impl Stops {
             return Err(Error::other("a container of the command is still running"));
         }
         site::delete(&self.path(Part::Command))
+    }
+
+    /// Whether all containers that only this part claims are still running. One of several may be
+    /// somebody else's.
+    fn has_ended_none(&self, part: Part<'_>, groups: &[&str]) -> io::Result<bool> {
+        let (own, mut groups) = (self.path(part), groups.to_vec());
+        for entry in fs::read_dir(files::parent(&own))? {
+            let path = entry?.path();
+            if path != own
+                && path.extension() == own.extension()
+                && let Some(other) = Record::read(&path)?
+            {
+                groups.retain(|group| !other.values(CONTAINER).contains(group));
+            }
+        }
+        Ok(!groups.is_empty() && containers::count_running(&groups)? == groups.len())
     }
 
     /// systemd runs the stop commands of active units only. So the unit's drop-in is replaced by one
@@ -154,11 +169,7 @@ impl Stops {
     }
 
     fn read(&self, part: Part<'_>) -> io::Result<Option<Record>> {
-        let path = self.path(part);
-        match fs::read_to_string(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            text => text.map(|text| Some(Record(text))).map_err(|error| about(&path, &error)),
-        }
+        Record::read(&self.path(part))
     }
 
     fn path(&self, part: Part<'_>) -> PathBuf {
@@ -173,6 +184,13 @@ impl Stops {
 }
 
 impl Record {
+    fn read(path: &Path) -> io::Result<Option<Self>> {
+        match fs::read_to_string(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            text => text.map(|text| Some(Self(text))).map_err(|error| about(path, &error)),
+        }
+    }
+
     /// Whether the unit may have left something that a kill does not end.
     fn is_lasting(&self, unit: &Properties) -> bool {
         let may_be_empty = unit.get("RemainAfterExit") == "yes" && !self.has(DAEMON);

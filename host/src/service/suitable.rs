@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, Error};
 use std::net::SocketAddr;
 
-use coracle_service::{Definition, Details, ServiceStatus};
+use coracle_service::{Definition, Details, ServiceStatus, Standing, State};
 
 use super::site::{self, Site, Spec};
 use super::units::Units;
@@ -32,9 +32,12 @@ pub fn check(site: &Site, spec: &Spec, old: Option<&Definition>) -> io::Result<K
     }
     check_machine(site, definition)?;
     check_addresses(site, definition, old)?;
+    let mut has_drop_ins = true;
     if let Some(units) = Units::of(site, definition)? {
         units.check_suitable()?;
-        let ordered: Vec<_> = old.iter().flat_map(|old| old.units()).collect();
+        has_drop_ins = units.obstacle()?.is_none();
+        let ordered = old.or(has_drop_ins.then_some(definition));
+        let ordered: Vec<_> = ordered.iter().flat_map(|old| old.units()).collect();
         units.misordered(&ordered)?.map_or(Ok(()), |why| Err(Error::other(why)))?;
     }
     if let Some(device) = &definition.watchdog {
@@ -54,7 +57,9 @@ pub fn check(site: &Site, spec: &Spec, old: Option<&Definition>) -> io::Result<K
     }
     flaws::of_checks(spec)?.map_or(Ok(()), |why| Err(Error::other(why)))?;
     let mut known = check_cluster(site, definition)?;
-    known.is_established |= old.is_some_and(|old| old.needs_restart(definition).is_none());
+    // An agent may have read a file that was edited, but cannot run it without its drop-ins.
+    known.is_established |=
+        has_drop_ins && old.is_some_and(|old| old.needs_restart(definition).is_none());
     let misplaced = interfaces::misplaced(&interfaces::all()?, definition);
     for flaw in Examiner::new(site, definition)?.declared_flaw()?.into_iter().chain(misplaced) {
         if !known.is_established {
@@ -84,8 +89,9 @@ fn check_cluster(site: &Site, definition: &Definition) -> io::Result<Known> {
         }
     }
     let same = all.iter().map(|it| &it.summary).find(|it| it.service == site.service);
+    let could_run = |it: &Standing| it.digest == definition.digest() && it.state != State::Unready;
     Ok(same.map_or_else(Known::default, |same| Known {
-        is_established: same.machines.iter().any(|it| it.digest == definition.digest()),
+        is_established: same.machines.iter().any(could_run),
         is_in_maintenance: same.maintenance,
     }))
 }

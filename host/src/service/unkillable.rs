@@ -138,7 +138,11 @@ fn docker_mistake(unit: &Properties) -> Option<&'static str> {
         Some(
             "gives its container a restart policy, so Docker would start it without the lock: remove --restart",
         )
-    } else if unit.decisive_stops().any(|command| runs(command, "stop") || runs(command, "kill")) {
+    } else if unit
+        .decisive_stops()
+        .filter(|it| it.contains("docker ; argv[]="))
+        .any(|command| runs(command, "stop") || runs(command, "kill"))
+    {
         Some(
             "has a stop command that fails when the container is gone, which would reset the machine: \
              put a - before it, and add ExecStop=docker rm --force NAME",

@@ -23,8 +23,8 @@ pub(super) struct Placement {
     standbys_due: Duration,
     /// Since when the preferred machine has been in line, and fit.
     preferred_since: Option<Duration>,
-    /// Until then it does not pass the lock on to a fitter machine again. That one may disagree,
-    /// and pass it back.
+    /// Until then it does not pass the lock on again to a machine that may disagree, and
+    /// pass it back.
     keeps_until: Duration,
     /// The last order whose target was seen to get the lock.
     spent_order: Option<u64>,
@@ -127,11 +127,17 @@ impl Placement {
             return self.behind().any(|it| it == target);
         }
         let Some(best) = self.behind().map(|it| view.fitness(it)).max() else { return false };
-        if best > view.fitness(&self.machine) && self.keeps_until <= now {
-            self.keeps_until = now + YIELD_PAUSE;
+        let preferred = self.preferred(view).filter(|prefer| self.behind().any(|it| it == *prefer));
+        let agrees = |machine| view.reports.get(machine).is_none_or(|it| it.digest == self.digest);
+        if preferred.is_some_and(agrees) {
             return true;
         }
-        self.behind().any(|it| Some(it) == self.preferred(view))
+        let yields =
+            (preferred.is_some() || best > view.fitness(&self.machine)) && self.keeps_until <= now;
+        if yields {
+            self.keeps_until = now + YIELD_PAUSE;
+        }
+        yields
     }
 
     /// Why the holder should hand over, if it should and another machine is ready.
@@ -159,10 +165,13 @@ impl Placement {
         between.max_by_key(|(_, report)| report.token).map(|(name, it)| departure(name, it))
     }
 
-    /// The preferred machine, if it is fit. One with another definition may prefer this one in turn.
+    /// The preferred machine, if it is fit, and has not sent the service away under another definition.
     fn preferred(&self, view: &View) -> Option<&str> {
-        let is_suited =
-            |report: &Report| report.digest == self.digest && report.fitness() == Fitness::Fit;
+        let is_suited = |report: &Report| {
+            let prefers_another =
+                report.digest != self.digest && report.left.as_deref() == Some(FAILBACK);
+            report.fitness() == Fitness::Fit && !prefers_another
+        };
         self.prefer.as_deref().filter(|prefer| view.reports.get(*prefer).is_none_or(is_suited))
     }
 

@@ -383,7 +383,8 @@ fn a_failure_is_reported_until_the_next_turn_even_by_the_next_agent() {
 
 #[test]
 fn the_service_neither_fails_back_nor_is_passed_on_to_a_preferred_machine_that_is_unfit() {
-    let redefined = Report { digest: "other".into(), ..Report::default() };
+    let redefined =
+        Report { digest: "other".into(), left: Some("failback".into()), ..Report::default() };
     for report in unfit().into_iter().chain([redefined]) {
         let mut bench = Bench::standby(json!({"prefer": "a", "failback": "1s"}));
         let digest = bench.agent.report().digest.clone();
