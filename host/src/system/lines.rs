@@ -1,6 +1,5 @@
 //! Decodes text files, and reads lines of bounded length.
 
-use std::char::DecodeUtf16Error;
 use std::io::{self, BufRead, BufReader, Read};
 
 /// The result of reading a line.
@@ -30,17 +29,37 @@ pub fn decode(bytes: &[u8]) -> String {
 /// If reading fails.
 pub fn in_utf8<'a>(mut input: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
     let Some(unit) = utf16_unit(input.fill_buf()?) else { return Ok(Box::new(input)) };
-    let mut bytes = input.bytes().map_while(Result::ok);
-    let units = std::iter::from_fn(move || Some(unit([bytes.next()?, bytes.next()?])));
-    Ok(Box::new(BufReader::new(Letters(char::decode_utf16(units)))))
+    Ok(Box::new(BufReader::new(Letters { input, unit, ahead: None })))
 }
 
-/// Encodes characters as UTF-8, one per read, so that a complete line is never held back.
-struct Letters<I>(I);
+/// Turns UTF-16 into UTF-8, one character per read, so that a complete line is never held back.
+struct Letters<R> {
+    input: R,
+    unit: fn([u8; 2]) -> u16,
+    /// The unit that followed half a surrogate pair.
+    ahead: Option<u16>,
+}
 
-impl<I: Iterator<Item = Result<char, DecodeUtf16Error>>> Read for Letters<I> {
+impl<R: Read> Letters<R> {
+    fn next_unit(&mut self) -> io::Result<Option<u16>> {
+        if let Some(unit) = self.ahead.take() {
+            return Ok(Some(unit));
+        }
+        let mut pair = [0; 2];
+        match self.input.read_exact(&mut pair) {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
+            read => read.map(|()| Some((self.unit)(pair))),
+        }
+    }
+}
+
+impl<R: Read> Read for Letters<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Some(letter) = self.0.next() else { return Ok(0) };
+        let Some(first) = self.next_unit()? else { return Ok(0) };
+        let second = if (0xd800..0xdc00).contains(&first) { self.next_unit()? } else { None };
+        let letter =
+            char::decode_utf16([first].into_iter().chain(second)).next().and_then(Result::ok);
+        self.ahead = second.filter(|_| letter.is_none());
         let letter = letter.unwrap_or(char::REPLACEMENT_CHARACTER);
         letter.encode_utf8(&mut [0; 4]).as_bytes().read(buffer)
     }
@@ -164,6 +183,18 @@ mod tests {
         }
         assert_eq!(decode(b"caf\xe9"), "caf\u{fffd}");
         assert_eq!(decode(b""), "");
+    }
+
+    #[test]
+    fn an_error_in_utf16_input_is_not_its_end() {
+        let mut bytes = utf16("a\u{1f6f6}", "", u16::to_le_bytes);
+        // Half a surrogate pair, and then half a line.
+        bytes.extend([0x00, 0xd8]);
+        bytes.extend(utf16("\nadd 1", "", u16::to_le_bytes));
+        let unreadable = std::fs::File::open(std::env::temp_dir()).unwrap();
+        let mut input = in_utf8(BufReader::new(bytes.as_slice().chain(unreadable))).unwrap();
+        assert_eq!(read_line(&mut input).unwrap(), text("a\u{1f6f6}\u{fffd}"));
+        assert_eq!(read_line(&mut input).unwrap_err().kind(), io::ErrorKind::IsADirectory);
     }
 
     #[test]
