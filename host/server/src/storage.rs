@@ -35,7 +35,7 @@ use crate::limits::DATAGRAM_BYTES;
 use clock::{Clock, elapsed};
 use memory::Snapshots;
 use metered::Metered;
-pub use notes::{Note, Notes, read_note};
+pub use notes::{Note, Notes, first_line, read_note};
 use overflow::Overflow;
 pub use peers::Peers;
 pub use stored::{log_needed, members, stated_log};

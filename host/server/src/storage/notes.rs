@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 
+use coracle::Incarnation;
 use coracle_disk::{File, Files};
 use log::warn;
 
@@ -89,6 +90,11 @@ impl Drop for Notes {
     fn drop(&mut self) {
         join(self.writer.take());
     }
+}
+
+/// The first line of a note that holds only for one incarnation.
+pub fn first_line(incarnation: Incarnation) -> String {
+    format!("{:016x}\n", incarnation.0)
 }
 
 /// Reads a note of any directory, if it exists.

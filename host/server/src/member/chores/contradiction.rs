@@ -9,7 +9,7 @@ use coracle::{Incarnation, NodeId, StateMachine, Ticks};
 use coracle_disk::{Damage, DiskError, Files};
 
 use crate::platform::HostNode;
-use crate::storage::{Note, read_note};
+use crate::storage::{Note, first_line, read_note};
 
 /// Writes the note.
 #[derive(Default)]
@@ -65,10 +65,6 @@ pub fn contradicted_by(
     let damaged =
         |_| DiskError::Damaged(Damage { file, offset: 0, what: "it names no leader".to_owned() });
     leader.trim().parse().map(|id| Some(NodeId(id))).map_err(damaged)
-}
-
-fn first_line(incarnation: Incarnation) -> String {
-    format!("{:016x}\n", incarnation.0)
 }
 
 const RETRY_INTERVAL: Ticks = Ticks(5_000_000);

@@ -18,7 +18,7 @@ use crate::inquiry::{Inquiries, Task};
 use crate::platform::HostNode;
 use crate::report::Listing;
 use crate::settings::{Joining, Settings};
-use crate::storage::Note;
+use crate::storage::{Note, first_line};
 
 /// Watches for the cluster that a lone founder may have belonged to.
 pub struct Founder {
@@ -131,10 +131,6 @@ async fn check(
         }
     }
     None
-}
-
-fn first_line(incarnation: Incarnation) -> String {
-    format!("{:016x}\n", incarnation.0)
 }
 
 fn second_cluster(member: MemberId, other: &str) -> io::Error {
