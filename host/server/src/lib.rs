@@ -126,7 +126,7 @@ pub use keys::reload::FileWatch;
 #[doc(hidden)] // For the program.
 pub use keys::strangers::is_of_member;
 #[doc(hidden)] // For the program.
-pub use member::contradicted_by;
+pub use member::{contradicted_by, time_to_hear};
 #[doc(hidden)] // For `coracle-store`.
 pub use report::accepted_keys;
 pub use server::Server;

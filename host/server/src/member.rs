@@ -42,6 +42,7 @@ use crate::platform::{HostNode, ThreadMachine};
 use crate::settings::Settings;
 use crate::text::entries::Describe;
 use chores::Chores;
+pub use chores::beacon::time_to_hear;
 pub use chores::contradiction::contradicted_by;
 use chores::moving::Moving;
 pub(crate) use contacts::Contacts;

@@ -94,10 +94,10 @@ pub const fn is_sealed(datagram: &[u8]) -> bool {
     matches!(datagram, [2..=5, ..])
 }
 
-/// Whether it does so with a member's scope, which clients do not use (see WIRE.md).
+/// Whether it has a member's scope or, if it is plain, a member's form. Clients use neither (see WIRE.md).
 #[must_use]
 pub const fn is_of_member(datagram: &[u8]) -> bool {
-    is_sealed(datagram) && matches!(datagram, [_, 0..64, ..])
+    is_sealed(datagram) && matches!(datagram, [_, 0..64, ..]) || matches!(datagram, [1, 0..128, ..])
 }
 
 const PAUSE: Ticks = Ticks(60_000_000);

@@ -110,16 +110,20 @@ pub fn write<M: StateMachine>(
 /// and addressed it. With slow timers that would delay every first start too much, so it relies on
 /// heartbeats and beacons. A node without a directory does so sooner, since every start is its first.
 pub fn listening_time(settings: &Settings) -> Ticks {
-    let Timing { heartbeat, .. } = settings.timing;
+    time_to_hear(settings.timing, settings.keys.is_some(), settings.data_dir.is_some())
+}
+
+/// How long a blank node with this timing listens for a cluster that still counts it as a member.
+#[must_use]
+pub fn time_to_hear(timing: Timing, is_sealed: bool, is_durable: bool) -> Ticks {
+    let heartbeat = timing.heartbeat;
     // Sealed datagrams need a new handshake, which their sender begins after two silent heartbeats.
     // The first one after it may still be dropped.
-    let heartbeats = if settings.keys.is_some() { 4 } else { 1 };
+    let heartbeats = if is_sealed { 4 } else { 1 };
     let enough = heartbeat.times(heartbeats).plus(LATENESS).plus(LONGEST_INTERVAL);
-    let longest = match settings.data_dir {
-        Some(_) => enough.max(Ticks(2_000_000)),
-        None => enough.min(heartbeat.times(10)),
-    };
-    until_elected(settings.timing).min(longest)
+    let longest =
+        if is_durable { enough.max(Ticks(2_000_000)) } else { enough.min(heartbeat.times(10)) };
+    until_elected(timing).min(longest)
 }
 
 const fn until_elected(timing: Timing) -> Ticks {
