@@ -13,7 +13,7 @@ use crate::cli::{Action, Cli};
 use crate::settings::config_file::options::node_words;
 use crate::settings::config_file::{self, ConfigFile, Machine};
 use crate::settings::key;
-use crate::settings::machines::cache;
+use crate::settings::machines::{cache, fits};
 use crate::system::files;
 use crate::text::print::{complain, failed, give};
 
@@ -75,6 +75,7 @@ pub(super) fn check(file: &ConfigFile) -> io::Result<String> {
             }
             lines.push(format!("key      {}", path.display()));
         }
+        None if key::keys().is_some() => {}
         None => complain("warning: there is no `key-file`, so traffic is not sealed"),
     }
     for Machine { name, id, address, witness, .. } in file.machines() {
@@ -88,7 +89,7 @@ pub(super) fn check(file: &ConfigFile) -> io::Result<String> {
     }
     let members = cache::read(&file.data_dir);
     let warnings = file.listed.iter().filter_map(|it| warning(it, members.as_deref()));
-    let warnings = warnings.chain(file.tilde_warnings());
+    let warnings = warnings.chain(file.tilde_warnings()).chain(unadvertised(file));
     warnings.for_each(|warning| complain(format_args!("warning: {warning}")));
     Ok(lines.join("\n"))
 }
@@ -171,6 +172,19 @@ fn check_node(file: &ConfigFile) -> io::Result<Vec<String>> {
         }
     }
     Ok(words)
+}
+
+/// Warns if the node would tell the others where it listens instead of its listed address.
+fn unadvertised(file: &ConfigFile) -> Option<String> {
+    let (address, listen) = (&file.own()?.address, file.option("listen")?);
+    let is_same =
+        || listen_address(address).is_ok_and(|it| listen_address(listen).ok() == Some(it));
+    (file.option("advertise").is_none() && !fits(address, listen) && !is_same()).then(|| {
+        format!(
+            "the node listens on {listen}, and does not tell the others its address {address}. If a router \
+             forwards that here, add advertise = \"{address}\" under [node]"
+        )
+    })
 }
 
 /// What is doubtful about a machine in the file, given the members that the node last saw.
