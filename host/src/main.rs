@@ -72,6 +72,7 @@ fn run_command_line() -> ExitCode {
 
 fn take_keys(action: &Action, file: Option<PathBuf>, allow_readable: bool) -> io::Result<()> {
     match action {
+        Action::Init(arguments) if arguments.from_config => key::take(file, allow_readable),
         Action::Init(_) | Action::Join(_) | Action::Config(_) if file.is_some() => {
             Err(io::Error::other("--key-file does not apply: the configuration file names the key"))
         }

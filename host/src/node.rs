@@ -207,11 +207,13 @@ fn open<M: ThreadMachine>(
         server
     };
     let open = |server| os::open_member(server, socket.try_clone()?, faults.clone());
-    if let Some(file) = unformed::file_of(arguments) {
-        let steps = once_it_is_there(arguments, || open(configured().wait_to_be_added()))?;
-        unformed::await_cluster(file, steps, tell_manager)?;
-    }
-    let steps = once_it_is_there(arguments, || open(configured()))?;
+    let steps = once_it_is_there(arguments, || {
+        // At every attempt, since a cluster that it has seen may be gone before it has joined.
+        if let Some(file) = unformed::file_of(arguments) {
+            unformed::await_cluster(file, open(configured().wait_to_be_added())?, tell_manager)?;
+        }
+        open(configured())
+    })?;
     if let Some(path) = arguments.data_dir().filter(|it| !arguments.is_witness() && is_public(it)) {
         warn!(
             "every user can read the store in {0}; to prevent that, run chmod o-rwx {0}",

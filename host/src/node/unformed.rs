@@ -42,12 +42,8 @@ pub fn await_cluster<M: ThreadMachine>(
         let mut told = String::new();
         while member.is_running() {
             let state = match RollCall::take(file, LIMIT) {
-                Ok(call) if call.members().any(|it| !it.witness || Some(it) == file.own()) => break,
-                Ok(call) => format!(
-                    "this node holds no data, and finds no cluster to join: {call}. It never forms one by \
-                     itself: if the cluster is new, run `coracle init --from-config{}`",
-                    file.flag()
-                ),
+                Ok(call) if call.member().is_some() => break,
+                Ok(call) => describe(&call, file),
                 Err(error) => format!("cannot ask the other machines: {error}"),
             };
             if state != told {
@@ -60,6 +56,15 @@ pub fn await_cluster<M: ThreadMachine>(
         member.leave("it starts again to join its cluster");
     })?;
     steps.run().map(drop)
+}
+
+fn describe(call: &RollCall<'_>, file: &ConfigFile) -> String {
+    let new = format!(
+        "It never forms one by itself: if the cluster is new, run `coracle init --from-config{}`",
+        file.flag()
+    );
+    let advice = call.witness_advice().unwrap_or(&new);
+    format!("this node holds no data, and finds no cluster to join: {call}. {advice}")
 }
 
 /// As long as a joining node waits for its first answer.

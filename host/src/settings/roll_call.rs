@@ -6,7 +6,6 @@ use std::{fmt, io};
 use coracle::{RoleName, Status};
 use coracle_server::address::{address_like, listen_address, server};
 
-use crate::os;
 use crate::settings::config_file::{ConfigFile, Machine};
 use crate::settings::key;
 
@@ -26,7 +25,7 @@ enum Answer {
 }
 
 impl<'a> RollCall<'a> {
-    /// Asks all machines at once, and waits up to `limit`.
+    /// Asks all machines at once with this process's keys, and waits up to `limit`.
     ///
     /// # Errors
     /// If the key is unusable, this machine's own address does not resolve, or there is no socket.
@@ -34,10 +33,9 @@ impl<'a> RollCall<'a> {
         let own = file.own();
         let first = own.or(file.listed.first()).map(|it| file.reached_here(&it.address));
         let first = listen_address(&first.unwrap_or_default())?;
-        let keys = file.key_file.as_deref().map(key::open_default).transpose()?;
         let look_up = |it: &Machine| address_like(&file.reached_here(&it.address), first);
         let found: Vec<_> = file.listed.iter().map(look_up).collect();
-        let session = os::session(&[server(first)], keys.as_ref())?;
+        let session = key::session(&[server(first)])?;
         let told = session.statuses_at(found.iter().flatten().copied(), limit);
         let answers = file.listed.iter().zip(found).map(|(machine, found)| {
             let answer = match found {
@@ -49,8 +47,28 @@ impl<'a> RollCall<'a> {
         Ok(Self { own, answers: answers.collect() })
     }
 
-    /// The machines that belong to a cluster.
-    pub fn members(&self) -> impl Iterator<Item = &'a Machine> {
+    /// This machine if it belongs to a cluster, or else a server that does. A witness admits nobody.
+    pub fn member(&self) -> Option<&'a Machine> {
+        let own = self.members().find(|it| Some(*it) == self.own);
+        own.or_else(|| self.members().find(|it| !it.witness))
+    }
+
+    /// What to do if only witnesses remember a cluster.
+    pub fn witness_advice(&self) -> Option<&'static str> {
+        (self.member().is_none() && self.members().next().is_some()).then_some(
+            "Only a witness has the state of a cluster, and it stores no data. If a server still has its \
+             data, start it, and list it under [machines]. Otherwise see `coracle restore`",
+        )
+    }
+
+    /// Whether this machine's node answers.
+    pub fn is_own_running(&self) -> bool {
+        self.answers
+            .iter()
+            .any(|(it, answer)| Some(*it) == self.own && !matches!(answer, Answer::None(_)))
+    }
+
+    fn members(&self) -> impl Iterator<Item = &'a Machine> {
         self.answers.iter().filter(|(_, it)| *it == Answer::Member).map(|(machine, _)| *machine)
     }
 

@@ -3,13 +3,17 @@
 //! One server forms it alone, as in `init`, and the waiting nodes of the others join. Any server may do
 //! so, but never two: each first silences its own node, and then needs all others to answer as blank.
 
+use std::fs;
 use std::io::{self, ErrorKind};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use coracle_disk::DiskError;
-use coracle_server::is_of_member;
+use coracle_server::address::look_up_servers;
+use coracle_server::{is_of_member, time_to_hear};
 use coracle_store::Client;
 
+use super::address::Bound;
 use super::aside::{Position, explain};
 use super::site::{self, Site};
 use super::unit::{self, Paused};
@@ -17,10 +21,12 @@ use super::{MachineArguments, address, config, init};
 use crate::os::{Instant, thread};
 use crate::settings::config_file::{ConfigFile, Machine};
 use crate::settings::key;
+use crate::settings::machines::Registry;
 use crate::settings::roll_call::RollCall;
+use crate::system::files::{self, named};
 use crate::text::print::complain;
 
-/// Makes sure that the file's cluster exists, and that this machine's node is a member.
+/// Makes sure that the file's cluster exists and, with systemd, that this machine's node is a member.
 ///
 /// # Errors
 /// They say what to do. The command can always be repeated.
@@ -33,17 +39,27 @@ pub fn run(site: &Site, arguments: &MachineArguments, force: bool) -> io::Result
     site.account()?;
     unit::check_reachable(site, &file.data_dir)?;
     config::check(&file)?;
-    if !site::holds_data(&file.data_dir)? {
+    file.key_file.as_deref().map_or(Ok(()), key::take_default)?;
+    let founder = Founder { site, file: &file, own, force };
+    if founder.is_unfinished()? || !site::holds_data(&file.data_dir)? {
         site::hand_over(&file.data_dir, site.account()?)?;
     }
     // The others need its answer, also after this command has given up.
-    let is_running = unit::launch(site, &file, arguments, false)?.is_some();
-    let founder = Founder { site, file: &file, own, force };
+    let is_launched = unit::launch(site, &file, arguments, false)?.is_some();
     // Reading the directory would lock out a node that is just opening it.
-    if !is_running && founder.holds_data()? {
+    if !is_launched && founder.holds_data()? {
         complain(ALREADY);
-    } else {
-        founder.await_cluster(arguments.timeout())?;
+        if founder.is_unfinished()? {
+            founder.register_alone(address::bind_own(&file, own)?, false)?;
+        }
+        return unit::start(site, &file, arguments, false);
+    }
+    let is_running = founder.await_cluster(arguments.timeout())?;
+    if founder.is_unfinished()? {
+        founder.register_running(arguments.timeout())?;
+    }
+    if is_running && !is_launched {
+        return Ok(());
     }
     unit::start(site, &file, arguments, false)
 }
@@ -56,26 +72,31 @@ struct Founder<'a> {
 }
 
 impl Founder<'_> {
-    /// Returns once a cluster exists, which this machine may have formed.
-    fn await_cluster(&self, timeout: Duration) -> io::Result<()> {
+    /// Returns once a cluster exists, which this machine may have formed, and says whether its node runs.
+    fn await_cluster(&self, timeout: Duration) -> io::Result<bool> {
         let (begun, mut blank_since, mut told) = (Instant::now(), None, String::new());
         loop {
             let call = RollCall::take(self.file, PROBE)?;
-            if let Some(first) = call.members().next() {
-                match call.members().any(|it| it == self.own) {
+            if let Some(member) = call.member() {
+                match member == self.own {
                     true => complain(ALREADY),
-                    false => complain(format_args!("Joining the cluster of {}.", first.name)),
+                    false => complain(format_args!(
+                        "Found the cluster of {}. This machine is a member once its node has joined.",
+                        member.name
+                    )),
                 }
-                return Ok(());
+                return Ok(call.is_own_running());
             }
-            self.check_list()?;
+            if call.witness_advice().is_none() {
+                self.check_list()?;
+            }
             blank_since = call.are_others_blank().then(|| blank_since.unwrap_or_else(Instant::now));
             let is_late = begun.elapsed() >= timeout;
             let is_turn =
                 blank_since.is_some_and(|since| is_late || since.elapsed() >= self.delay());
             if is_turn && !self.own.witness {
                 if self.form()? {
-                    return Ok(());
+                    return Ok(false);
                 }
                 blank_since = None;
             }
@@ -133,7 +154,11 @@ impl Founder<'_> {
             _ => error,
         })?;
         let is_member = |_, start: &[u8]| is_of_member(start);
-        if !force && let Some(from) = init::listen(&bound.socket, init::LISTENING, is_member)? {
+        let timing = file.timing().map_err(io::Error::other)?;
+        // The members may have a key even if this machine has none.
+        let duration =
+            Duration::from_micros(time_to_hear(timing, true, true).0).max(init::LISTENING);
+        if !force && let Some(from) = init::listen(&bound.socket, duration, is_member)? {
             return Err(io::Error::other(format!(
                 "{from} sends to this address, so this machine seems to belong to a cluster; nothing was \
                  changed. To go back into it, list one of its servers under [machines]. To create a second \
@@ -143,19 +168,47 @@ impl Founder<'_> {
         if self.holds_data()? || !RollCall::take(file, PROBE)?.are_others_blank() {
             return Ok(false);
         }
-        let keys = file.key_file.as_deref().map(key::open_default).transpose()?;
-        let machines = file.listed.clone();
-        let prepare = move |client: &mut Client| init::prepare_store(client, machines);
-        let formed = init::run_alone(file, bound, own.id, keys.as_ref(), true, prepare);
-        // Even after a failure, the node's user must own what was written.
-        site::hand_over(&file.data_dir, site.account()?)?;
-        formed?;
+        files::replace(&self.marker(), "", 0o644, None)?;
+        self.register_alone(bound, true)?;
         paused.keep();
         complain(format_args!("Created a cluster with {} at {}.", own.name, own.address));
         Ok(true)
     }
 
+    /// A file that exists from before the cluster is formed until its machines are registered.
+    fn marker(&self) -> PathBuf {
+        self.file.data_dir.join(".forming")
+    }
+
+    fn is_unfinished(&self) -> io::Result<bool> {
+        self.marker().try_exists().map_err(named(&self.marker()))
+    }
+
+    /// Registers the machines while this machine's node is stopped.
+    fn register_alone(&self, bound: Bound, is_first_start: bool) -> io::Result<()> {
+        let Self { site, file, own, .. } = *self;
+        let machines = file.listed.clone();
+        let prepare = move |client: &mut Client| register(client, &machines);
+        let registered = init::run_alone(file, bound, own.id, key::keys(), is_first_start, prepare);
+        // Even after a failure, the node's user must own what was written.
+        site::hand_over(&file.data_dir, site.account()?)?;
+        registered?;
+        fs::remove_file(self.marker()).map_err(named(&self.marker()))
+    }
+
+    /// Registers the machines in a cluster that runs.
+    fn register_running(&self, timeout: Duration) -> io::Result<()> {
+        let servers = look_up_servers("servers", &self.file.list_from_here(&self.file.servers()))?;
+        let mut client = Client::new(key::session(&servers)?);
+        client.session().limit(timeout);
+        register(&mut client, &self.file.listed)?;
+        fs::remove_file(self.marker()).map_err(named(&self.marker()))
+    }
+
     fn unformed(&self, call: &RollCall<'_>) -> io::Error {
+        if let Some(advice) = call.witness_advice() {
+            return io::Error::other(format!("there is no cluster to join: {call}. {advice}"));
+        }
         let remedy = if call.are_others_blank() {
             "Run this command on a server, and then repeat it here"
         } else {
@@ -163,6 +216,24 @@ impl Founder<'_> {
              key, and that firewalls let UDP through. Then repeat this command"
         };
         io::Error::other(format!("there is no cluster yet: {call}. {remedy}"))
+    }
+}
+
+/// Registers the machines whose names and ids are free.
+///
+/// Unlike `init`, this leaves the locks closed: the key is not new, so a holder from a lost cluster may
+/// still be running.
+fn register(client: &mut Client, machines: &[Machine]) -> io::Result<()> {
+    loop {
+        let mut registry = Registry::read(client)?;
+        for machine in machines {
+            if registry.machines.iter().all(|it| it.id != machine.id && it.name != machine.name) {
+                registry.machines.push(machine.clone());
+            }
+        }
+        if registry.write(client)? {
+            return Ok(());
+        }
     }
 }
 

@@ -46,8 +46,11 @@ pub struct InitArguments {
     /// Run it on every machine. It forms a cluster only when all of at least three listed machines
     /// answer and hold no data. Otherwise the node joins theirs, or the command waits for --timeout
     /// and exits with status 1. It is safe to repeat, and prints no invitation.
+    ///
+    /// With systemd it starts the node, and waits until that is a member. Without, it succeeds once a
+    /// cluster exists, and can form one only while this machine's node is stopped.
     #[arg(long, conflicts_with_all = ["name", "address", "listen", "data_dir", "profile"])]
-    from_config: bool,
+    pub from_config: bool,
     /// Create a cluster even if other machines still send to this address
     #[arg(long)]
     force: bool,
@@ -195,8 +198,8 @@ pub(super) fn run_alone(
     preparing.join().unwrap_or_else(|_| Err(io::Error::other("the client has panicked")))
 }
 
-/// Opens the locks of a new cluster, and registers its first machines.
-pub(super) fn prepare_store(client: &mut Client, machines: Vec<Machine>) -> io::Result<()> {
+/// Opens the locks of a cluster with a new key, and registers its first machines.
+fn prepare_store(client: &mut Client, machines: Vec<Machine>) -> io::Result<()> {
     client.open_locks().map_err(io::Error::other)?;
     let mut registry = Registry::read(client)?;
     registry.machines = machines;

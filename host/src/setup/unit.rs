@@ -158,8 +158,9 @@ fn await_membership(
 ) -> io::Result<MemberList> {
     let Some(Machine { address, .. }) = file.own() else { return Err(stopped(file)) };
     let own = [server(any_address(&file.reached_here(address))?)];
-    let mut own = match &file.key_file {
-        Some(path) => Session::sealed(&own, &key::open_default(path)?)?,
+    let keys = file.key_file.as_deref().map(key::open_default).transpose()?;
+    let mut own = match keys.as_ref().or_else(|| key::keys()) {
+        Some(keys) => Session::sealed(&own, keys)?,
         None => Session::new(&own)?,
     };
     own.limit(ATTEMPT);
