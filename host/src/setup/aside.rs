@@ -101,7 +101,7 @@ impl<'a> Locked<'a> {
     fn move_data(&self) -> io::Result<()> {
         let mut names = names_in(self.path)?;
         let has_data = names.iter().any(|name| is_data(name));
-        names.retain(|name| is_data(name) || has_data && name == cache::NAME);
+        names.retain(|name| is_data(name) || has_data && (name == cache::NAME || name == FORMING));
         let unfinished = self.path.join(UNFINISHED);
         // With a state of its own, the directory holds later data.
         if unfinished.join(STATE).exists() && self.path.join(STATE).exists() {
@@ -151,6 +151,8 @@ pub fn explain(error: DiskError) -> io::Error {
     }
 }
 
+/// Marks a cluster of `init --from-config` whose machines are not registered yet.
+pub const FORMING: &str = ".forming";
 const OLD: &str = ".old";
 const UNFINISHED: &str = ".old.partial";
 const STATE: &str = "state";

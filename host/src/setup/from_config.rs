@@ -14,7 +14,7 @@ use coracle_server::{is_of_member, time_to_hear};
 use coracle_store::Client;
 
 use super::address::Bound;
-use super::aside::{Position, explain};
+use super::aside::{FORMING, Position, explain};
 use super::site::{self, Site};
 use super::unit::{self, Paused};
 use super::{MachineArguments, address, config, init};
@@ -38,6 +38,16 @@ pub fn run(site: &Site, arguments: &MachineArguments, force: bool) -> io::Result
     let own = arguments.check_same(&file)?;
     site.account()?;
     unit::check_reachable(site, &file.data_dir)?;
+    if let Some(given) = key::file().filter(|it| Some(*it) != file.key_file.as_deref())
+        && site.systemd.is_some()
+    {
+        return Err(io::Error::other(format!(
+            "the node's unit would not use the key in {}: name it as `key-file` in {}, or leave out \
+             --key-file and CORACLE_KEY_FILE",
+            given.display(),
+            file.path.display()
+        )));
+    }
     config::check(&file)?;
     file.key_file.as_deref().map_or(Ok(()), key::take_default)?;
     let founder = Founder { site, file: &file, own, force };
@@ -177,7 +187,7 @@ impl Founder<'_> {
 
     /// A file that exists from before the cluster is formed until its machines are registered.
     fn marker(&self) -> PathBuf {
-        self.file.data_dir.join(".forming")
+        self.file.data_dir.join(FORMING)
     }
 
     fn is_unfinished(&self) -> io::Result<bool> {
