@@ -3,7 +3,7 @@
 mod scratch;
 
 use std::io;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::UdpSocket;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::mpsc::sync_channel;
@@ -371,11 +371,6 @@ impl<M: ThreadMachine> Server<M> {
     /// If an address does not resolve or stays in use, the directory is unusable, options conflict,
     /// or the cluster to join does not answer.
     pub fn start(self) -> io::Result<Handle<M>> {
-        self.spawn().map(|(handle, _)| handle)
-    }
-
-    /// Like [`start`](Self::start), but also returns the address that it listens on.
-    pub(crate) fn spawn(self) -> io::Result<(Handle<M>, SocketAddr)> {
         let (tell, told) = sync_channel(1);
         let name = self.id.or(self.roster.as_ref().map(|roster| roster.id)).unwrap_or_default();
         // The node, including its state machine, is built on the stack.
@@ -390,8 +385,8 @@ impl<M: ThreadMachine> Server<M> {
                 // The caller of `start` waits for this.
                 Err(error) => return drop(tell.send(Err(error))),
             };
-            let (hold, listen) = (handle.hold(), steps.listen());
-            drop(tell.send(Ok((handle, listen))));
+            let hold = handle.hold();
+            drop(tell.send(Ok(handle)));
             if let Err(error) = steps.run_on_own_thread() {
                 log::error!("Node {name} has ended: {error}");
             }

@@ -72,8 +72,9 @@ pub trait Service: Clone + Serialize + DeserializeOwned + Send + 'static {
     ///
     /// An entry is a place: `state` or `command`, and the serialized names of the fields and variants
     /// that lead there, such as `"state.jobs.owner"` or `"command.Push.owner"`. Collections add no
-    /// name. An entry may leave out the start of its place, as a recursive type needs. A bare name thus
-    /// matches every field of that name, even a later one, and logs a warning.
+    /// name, nor do the variants of an enum with `tag` or `untagged`. An entry may leave out the start
+    /// of its place, as a recursive type needs. A bare name thus matches every field of that name, even
+    /// a later one, and logs a warning. A place that this version still has stays guarded inside.
     const RETIRED_FIELDS: &'static [&'static str] = &[];
 
     /// A request to change the state.
@@ -116,7 +117,7 @@ pub fn round_trip<S: Service>(state: &S) -> Result<S, String> {
 /// The places whose scalars another type reads differently. `root` is `"state"` or `"command"`.
 ///
 /// # Errors
-/// Why the value cannot be encoded or decoded.
+/// Why the value cannot be encoded or decoded, or would lose structure.
 #[doc(hidden)] // For `coracle-testing`, which fails where members only warn.
 pub fn changes<T: Serialize + DeserializeOwned>(
     value: &(impl Serialize + DeserializeOwned),
@@ -126,6 +127,9 @@ pub fn changes<T: Serialize + DeserializeOwned>(
     let encoded = encoding::encode(value, root, Stamp::default())?;
     let (_, findings) =
         Document::parse(encoded.bytes)?.read::<T>(Rules { root, retired, stamp: None })?;
+    if let Some(loss) = findings.loss {
+        return Err(loss.with_place());
+    }
     Ok(findings.changed.difference(&encoded.changed).cloned().collect())
 }
 
@@ -147,7 +151,10 @@ pub fn recover<S: Service>(path: impl AsRef<Path>, initial: S) -> Result<EntryId
     replica.admission().others = Some(Vec::new());
     let faults = replica.faults().clone();
     crate::recover(path, replica).map_err(|failure| {
-        match (faults.stop.get().or(faults.snapshot.get()), failure) {
+        let advise = |why| {
+            format!("the state has no snapshot, because {why}; correct its type, and try again")
+        };
+        match (faults.stop.get().or_else(|| faults.snapshot.get().map(advise)), failure) {
             (Some(why), Failure::Refused(_)) => Failure::Refused(why),
             (_, failure) => failure,
         }

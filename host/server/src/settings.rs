@@ -186,7 +186,7 @@ impl Settings {
             node.never_lead();
         }
         restore(&mut node, &recovered).map_err(|error| self.stop.explain(error))?;
-        if node.storage().needs_replay() {
+        if node.storage().had_long_log() {
             node.storage_mut().allow_long_log(self.log_bytes);
         }
         node.allow_founding();

@@ -18,7 +18,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle::{
-    Contents, HardState, Persisted, Place, Receipt, SaveOutcome, Saving, Sink, Snapshot,
+    Contents, HardState, Index, Persisted, Place, Receipt, SaveOutcome, Saving, Sink, Snapshot,
     SnapshotName, Source, Staging, Storage, Ticks, VolatileSnapshots, Write,
 };
 use coracle_disk::{
@@ -38,7 +38,7 @@ use metered::Metered;
 pub use notes::{Note, Notes, first_line, read_note};
 use overflow::Overflow;
 pub use peers::Peers;
-pub use stored::{log_needed, members, stated_log};
+pub use stored::{log_needed, members, replay_overflow, stated_log};
 use unsaved::Unsaved;
 use unwritten::Unwritten;
 use witness::Ballots;
@@ -62,6 +62,8 @@ pub struct Background {
     verifier: Option<Verifier>,
     clock: Clock,
     saving: Stopwatch,
+    /// The entry up to which the last snapshot was to replace the log.
+    submitted_base: Index,
 }
 
 /// Times a snapshot of the node's own state, for the log.
@@ -108,6 +110,7 @@ impl HostStorage {
             verifier: None,
             clock: Clock::default(),
             saving,
+            submitted_base: Index::ZERO,
         }))
     }
 
@@ -127,6 +130,7 @@ impl HostStorage {
             verifier: None,
             clock: Clock::Member(Ticks(0)),
             saving,
+            submitted_base: Index::ZERO,
         }))
     }
 
@@ -306,9 +310,14 @@ impl HostStorage {
     }
 
     /// Whether the directory [had a long log](Disk::needs_replay) when it was opened.
+    pub(crate) const fn had_long_log(&self) -> bool {
+        matches!(self, Self::Disk(timed) if timed.disk.needs_replay())
+    }
+
+    /// Whether the log may have been longer than the memory when the directory was opened.
     #[must_use]
     pub const fn needs_replay(&self) -> bool {
-        matches!(self, Self::Disk(timed) if timed.disk.needs_replay() || timed.overflow.needs_replay)
+        self.had_long_log() || self.had_overflow()
     }
 
     /// Whether the directory's snapshot is larger than this, and a long log is not allowed yet.
@@ -504,7 +513,8 @@ impl Storage for HostStorage {
     }
 
     fn wants_snapshot(&self) -> bool {
-        matches!(self, Self::Disk(timed) if timed.disk.wants_snapshot())
+        // During an overflow, its chore decides when to try again.
+        matches!(self, Self::Disk(timed) if timed.disk.wants_snapshot() && !timed.overflow.is_allowed)
     }
 
     fn unwritten_for(&self) -> Ticks {
@@ -545,7 +555,10 @@ impl Storage for HostStorage {
             Self::Memory(memory) => {
                 memory.save_snapshot(snapshot, contents).map_err(|never| match never {})
             }
-            Self::Background(background) => Ok(background.save(contents)),
+            Self::Background(background) => {
+                background.submitted_base = snapshot.base.index;
+                Ok(background.save(contents))
+            }
             Self::Disk(timed) => timed.save_snapshot(snapshot, contents),
             Self::Witness(_) => Ok(Saving::Done(SaveOutcome::NoRoom)),
         }

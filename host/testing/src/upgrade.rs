@@ -29,8 +29,8 @@ use crate::{Random, Settings, Summary};
 ///
 /// Beside the checks of a [`Simulation`](crate::Simulation), the two versions must have the same state
 /// after every command, as the new one reads it, and the same response, as the old one reads it. The
-/// new version must read each scalar as the old one wrote it, unless it is
-/// [converted](Self::converting).
+/// new version must read each scalar as the old one wrote it, and the old one each scalar of a command
+/// that it accepts, unless it is [converted](Self::converting).
 #[must_use = "a simulation does nothing until it is run"]
 pub struct Upgrade<Old: Service, New: Service> {
     pub(crate) old: Version<Old>,
@@ -79,7 +79,10 @@ impl<Old: Service<Command: Debug>, New: Service<Command: Debug>> Upgrade<Old, Ne
             );
         }
         let Self { old, new, settings, rolls_back, converted } = self;
-        let old = with_check_of_scalars::<Old, New>(old, converted.into());
+        let converted = Rc::<[String]>::from(converted);
+        let old = with_check_of_state::<Old, New>(old, Rc::clone(&converted));
+        let old = with_check_of_commands::<Old, New>(old, "new", Rc::clone(&converted));
+        let new = with_check_of_commands::<New, Old>(new, "old", converted);
         let (log, commands) = (settings.log, settings.commands);
         settings.play(Old::NAME, move |cluster| {
             let launchers = [
@@ -101,32 +104,41 @@ impl<Old: Service<Command: Debug>, New: Service<Command: Debug>> Upgrade<Old, Ne
     }
 }
 
-/// Members only warn of a scalar that changes. This makes the old version's data fail for it.
-fn with_check_of_scalars<Old: Service, New: Service>(
+fn with_check_of_state<Old: Service, New: Service>(
     old: Version<Old>,
     converted: Rc<[String]>,
 ) -> Version<Old> {
-    let check = move |changes: Result<Vec<String>, String>| {
-        // The members report data that does not decode.
-        if let Some(place) = changes.iter().flatten().find(|place| !converted.contains(place)) {
-            panic!(
-                "the new version reads a value in `{place}` differently, so its type is narrower. If \
-                 it converts the value on purpose, add `converting({place:?})`"
-            );
-        }
-    };
-    let (invariant, generate) = (Rc::clone(&old.invariant), Rc::clone(&old.generate));
-    let check_state = check.clone();
+    let invariant = Rc::clone(&old.invariant);
     let invariant = move |state: &Old| {
         invariant(state);
-        check_state(changes::<New>(state, "state", New::RETIRED_FIELDS));
+        check_scalars(&changes::<New>(state, "state", New::RETIRED_FIELDS), "new", &converted);
     };
-    let generate = move |random: &mut Random, state: &Old| {
+    Version { invariant: Rc::new(invariant), ..old }
+}
+
+fn with_check_of_commands<Writer: Service, Reader: Service>(
+    writer: Version<Writer>,
+    reader: &'static str,
+    converted: Rc<[String]>,
+) -> Version<Writer> {
+    let generate = Rc::clone(&writer.generate);
+    let generate = move |random: &mut Random, state: &Writer| {
         let command = generate.borrow_mut()(random, state);
-        check(changes::<New::Command>(&command, "command", New::RETIRED_FIELDS));
+        let changes = changes::<Reader::Command>(&command, "command", Reader::RETIRED_FIELDS);
+        check_scalars(&changes, reader, &converted);
         command
     };
-    Version { invariant: Rc::new(invariant), generate: Rc::new(RefCell::new(generate)), ..old }
+    Version { generate: Rc::new(RefCell::new(generate)), ..writer }
+}
+
+/// Members only warn of a scalar that changes. They report data that they cannot read themselves.
+fn check_scalars(changes: &Result<Vec<String>, String>, reader: &str, converted: &[String]) {
+    if let Some(place) = changes.iter().flatten().find(|place| !converted.contains(place)) {
+        panic!(
+            "the {reader} version reads a value in `{place}` differently, so its type is narrower. \
+             If it converts the value on purpose, add `converting({place:?})`"
+        );
+    }
 }
 
 struct Play<'a, Old, New> {

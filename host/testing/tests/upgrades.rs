@@ -147,6 +147,14 @@ fn a_narrower_type_is_found_unless_it_is_a_stated_conversion() {
 }
 
 #[test]
+fn a_new_command_that_the_old_version_would_round_is_found() {
+    version!(Rough { total: u64 }, |it, part: f32| add(&mut it.total, part > 0.0));
+    version!(Exact { total: u64 }, |it, part: f64| add(&mut it.total, part > 0.0));
+    let outcome = upgrade::<Rough, Exact>(|_| 0.5, |_| 0.1).try_run();
+    assert_finds(outcome, &["the old version reads a value in `command`", "narrower"]);
+}
+
+#[test]
 fn a_value_that_needs_a_wider_type_is_refused() {
     version!(Wide { total: u64 }, |it, more: u32| add(&mut it.total, more));
     let new = |random: &mut Random| if random.percent(50) { 70_000 } else { 2 };

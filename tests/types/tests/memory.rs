@@ -48,7 +48,10 @@ fn measure<T>(run: impl FnOnce() -> T) -> (T, usize) {
 fn checking_needs_at_most_three_times_the_memory_of_the_state() {
     let order = |id| Old { id, owner: format!("customer {id}"), amount: id % 1000 };
     let (value, state) = measure(|| Vec::from_iter((0..100_000).map(order)));
-    let bytes = snapshot(Holder::<_> { value }).unwrap();
+    let (bytes, saving) = measure(|| snapshot(Holder::<_> { value }).unwrap());
+    println!("saving {saving}");
+    // Beside the check, it needs a clone and the encoding.
+    assert!(saving <= state + bytes.len() + 3 * state);
     let unchecked = measure(|| restore(Holder::<Vec<Old>>::default(), &bytes).is_some());
     let checked = [
         measure(|| restore(Holder::<Vec<Added>>::default(), &bytes).is_some()),

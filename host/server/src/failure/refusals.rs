@@ -11,7 +11,10 @@ pub const fn may_follow_success(error: ChangeError) -> bool {
 pub fn change_error(error: ChangeError) -> String {
     match error {
         ChangeError::NotLeader(leader) => not_leader(leader),
-        ChangeError::NotReady => "the leader is not ready for changes".to_owned(),
+        ChangeError::NotReady => {
+            "the leader is not ready for changes: if it has the alarm bad_snapshot, end that first"
+                .to_owned()
+        }
         ChangeError::InProgress => "another change of the members is in progress".to_owned(),
         ChangeError::AlreadyMember => "the node is a member already".to_owned(),
         ChangeError::UnknownMember => "no member has this id".to_owned(),

@@ -6,13 +6,15 @@ pub mod vetting;
 use std::io;
 use std::time::Duration;
 
-use coracle::message::{Admin, Answer, Refusal, Want};
+use coracle::message::{Admin, AdminAnswer, Answer, Refusal, Want};
 use coracle::wire::ClientRoute;
-use coracle::{Change, ClientRequest, Index, NodeId, RoleName, Storage, Ticks, Timing};
+use coracle::{
+    Change, ChangeError, ClientRequest, Index, NodeId, RoleName, Storage, Ticks, Timing,
+};
 use log::{error, warn};
 
 use super::Member;
-use super::chores::overflow;
+use super::chores::overflow::{self, Overflow};
 use super::gate::{Action, Gate};
 use crate::address::place;
 use crate::datagram::Endpoint;
@@ -43,6 +45,7 @@ pub struct Guards<M> {
     pub comparison: Option<Box<Comparison<M>>>,
     pub gate: Option<Box<dyn Gate<M>>>,
     has_bad_snapshot: bool,
+    overflow: Box<Overflow>,
 }
 
 impl<M: ThreadMachine> Guards<M> {
@@ -58,6 +61,7 @@ impl<M: ThreadMachine> Guards<M> {
             comparison: checks.digest.map(comparison),
             gate: checks.gate.map(|open| open(inquiries.clone(), settings.timing)),
             has_bad_snapshot: false,
+            overflow: Box::new(Overflow::new(inquiries.clone())),
         })
     }
 }
@@ -82,10 +86,8 @@ impl<M: ThreadMachine> Member<M> {
         }
         node.report_machine(diverged_from, fault.is_some());
         let gate = guards.gate.as_ref();
-        overflow::update(
-            node,
-            fault.is_some() && !gate.is_some_and(|it| it.has_earlier_member(node)),
-        );
+        let has_earlier = fault.is_some() && gate.is_some_and(|it| it.has_earlier_member(node));
+        guards.overflow.update(node, contacts, (fault.is_some(), has_earlier), now);
         if let Some(gate) =
             gate.filter(|_| guards.comparison.as_ref().is_some_and(|it| it.is_in_doubt()))
         {
@@ -141,6 +143,11 @@ impl<M: ThreadMachine> Member<M> {
                     }
                 }
             }
+            (Want::Admin(Admin::Change(Change::Remove(id) | Change::Demote(id))), _)
+                if self.guards.has_bad_snapshot && overflow::is_indispensable(&self.node, id) =>
+            {
+                Answer::Admin(AdminAnswer::NotChanged(ChangeError::NotReady))
+            }
             _ => return false,
         };
         self.reply(from, request, answer, out);
@@ -183,7 +190,9 @@ impl<M: ThreadMachine> Member<M> {
         if member != self.roster.id {
             return held("another node has its address");
         }
-        if raft.base().index >= index && storage.has_dropped(index) {
+        // Without a directory, the log drops entries that all members have even if a snapshot fails.
+        let is_sound = self.settings.bad_snapshot.get().is_none();
+        if is_sound && raft.base().index >= index && storage.has_dropped(index) {
             return Compacted::Done;
         }
         if raft.applied() < index {

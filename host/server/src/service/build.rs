@@ -36,22 +36,27 @@ impl Build {
 
 /// A hash of the running code. If that cannot be read, this process is a build of its own.
 static PROGRAM: LazyLock<u64> = LazyLock::new(|| {
-    open_program().and_then(hash_file).unwrap_or_else(|error| {
+    open_program().and_then(hash_files).unwrap_or_else(|error| {
         warn!("the executable cannot be read, so this member is asked about each command: {error}");
         RandomState::new().hash_one(0)
     })
 });
 
-/// Opens the executable, or the shared library that this code is in.
-fn open_program() -> io::Result<File> {
+/// Opens the executable, and the shared library that this code is in. Either may hold the service.
+fn open_program() -> io::Result<Vec<File>> {
     // The link still leads to our file after an upgrade has replaced it.
     let link = Path::new("/proc/self/exe");
-    let Ok(executable) = fs::read_link(link) else { return File::open(std::env::current_exe()?) };
+    let Ok(executable) = fs::read_link(link) else {
+        return Ok(vec![File::open(std::env::current_exe()?)?]);
+    };
     let maps = fs::read("/proc/self/maps")?;
-    match file_at(&String::from_utf8_lossy(&maps), (open_program as *const ()).addr()) {
-        Some(library) if library != executable => File::open(library),
-        Some(_) | None => File::open(link),
-    }
+    let ours = file_at(&String::from_utf8_lossy(&maps), (open_program as *const ()).addr());
+    let library = ours.filter(|file| *file != executable);
+    library.as_deref().into_iter().chain([link]).map(File::open).collect()
+}
+
+fn hash_files(files: Vec<File>) -> io::Result<u64> {
+    files.into_iter().try_fold(0, |hash, file| Ok(mix(hash, hash_file(file)?)))
 }
 
 /// Finds the file that is mapped at an address.

@@ -10,6 +10,7 @@ mod kept;
 mod loss;
 mod names;
 mod reader;
+mod trials;
 mod writer;
 mod written;
 
@@ -103,7 +104,8 @@ fn annotate<T: Serialize + DeserializeOwned>(
     let Writer { mut bytes, names, has_marks, .. } =
         writer.write_as(root, value).map_err(|why| format!("it cannot be encoded: {why}"))?;
     bytes.shrink_to_fit();
-    let decoded = decode(&bytes).map_err(|why| format!("it cannot be read back: {why}"))?;
+    let decoded =
+        decode_at(root, &bytes).map_err(|why| format!("it cannot be read back: {why}"))?;
     let (written, read) = (fingerprint::unordered(value)?, fingerprint::unordered(&decoded)?);
     let head = append(Vec::new(), &(combine(read), names.count));
     bytes.reserve_exact(head.len() + names.packed.len() + stamp.len());
@@ -117,6 +119,8 @@ fn annotate<T: Serialize + DeserializeOwned>(
         (changed, bytes) = (findings.changed, document.bytes.into_owned());
         let culprit = findings.loss.map(|loss| format!(", with the loss at `{}`", loss.place));
         // Without a finding, the same bytes were taken for another variant.
+        let other = kept::other_kind(value, &decoded, root)?;
+        let culprit = culprit.or_else(|| other.map(|place| format!(", at `{place}`")));
         if let Some(culprit) = culprit.or(changed.is_empty().then(String::new)) {
             return Err(format!(
                 "it reads back as another value: look for `skip_deserializing`, and for \
@@ -151,7 +155,18 @@ fn encode_without_marks(value: &impl Serialize) -> Result<Vec<u8>, String> {
 
 /// Decodes a value, and ignores what its type has no place for.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    reader::read(Item::first(bytes)?)
+    reader::read(Item::first(bytes)?).map_err(|(why, _)| why)
+}
+
+/// Like [`decode`], but the error for a state, which is large, says how far it was read.
+fn decode_at<T: DeserializeOwned>(root: &str, bytes: &[u8]) -> Result<T, String> {
+    let whole = Item::first(bytes)?;
+    reader::read(whole).map_err(|(why, end)| match whole.keys_before(end) {
+        keys if root == STATE && !keys.is_empty() => {
+            format!("{why}, near `{root}.{}`", keys.join("."))
+        }
+        _ => why,
+    })
 }
 
 impl<'a> Document<'a> {
@@ -179,7 +194,7 @@ impl<'a> Document<'a> {
         &mut self,
         rules: Rules<'_>,
     ) -> Result<(T, Findings), String> {
-        let decoded = decode(&self.bytes)?;
+        let decoded = decode_at(rules.root, &self.bytes)?;
         let notes = self.notes.as_ref();
         if rules.stamp.is_some() && notes.and_then(|notes| notes.writer) == rules.stamp {
             return Ok((decoded, Findings::default()));

@@ -313,6 +313,10 @@ impl<'w> Serializer for Place<'w> {
 
     fn serialize_seq(self, _: Option<usize>) -> Result<Parts<'w>, Error> {
         let is_ordered = self.walk.is_ordered && !has_no_order(self.of);
+        // Versions up to 0.1.1 hash such a set in order. Another shape keeps the digests apart.
+        if !is_ordered && self.walk.traits.is_some() {
+            self.walk.features.insert(mix(self.path, 0));
+        }
         Ok(self.open(Kind::Sequence, None, is_ordered))
     }
 

@@ -280,9 +280,13 @@ impl ServiceGate {
             !it.is_witness() && id != own && ledger.builds.get(&id) != Some(&replica.build())
         };
         let is_down = |member: &coracle::Member| self.is_down(node, member);
-        // Version 0.1.1 stops at a scalar that changes. One that runs says so itself.
+        // Version 0.1.1 stops at a scalar that changes. One that runs says so itself, and one that
+        // has been down since this member took office has not told its version.
         let is_strict = |it: &&coracle::Member| {
-            differs(it) && is_down(it) && self.format_of(it.member.id, replica) == Some(2)
+            let id = it.member.id;
+            let is_first_version = ledger.builds.get(&id).is_some_and(|build| build.is_earlier());
+            let format = self.format_of(id, replica);
+            differs(it) && is_down(it) && format.map_or(!is_first_version, |format| format == 2)
         };
         if let Some((place, strict)) = changed.zip(members.iter().find(is_strict)) {
             let why = shorten(format!("a value in `{place}` would change"));

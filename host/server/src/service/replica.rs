@@ -123,9 +123,8 @@ impl<S: Service> Replica<S> {
             let (shape, outline) = fingerprint::outline(&state).ok()?;
             let value = state.digest();
             let restored = match is_in_doubt {
-                true => {
-                    Restored::Taken(super::convert::<S>(&state).map_or(value, |it| it.digest()))
-                }
+                // A state that cannot be read back gives no verdict.
+                true => Restored::Taken(super::convert::<S>(&state).ok()?.digest()),
                 false => Restored::NotTaken,
             };
             let (outline, restored) = (Some(outline), Some(restored));
@@ -338,7 +337,8 @@ const FIRST_FORMAT: &[u8; 8] = b"service\x01";
 /// Starts one with marks, or with refused commands.
 const SECOND_FORMAT: &[u8; 8] = b"service\x02";
 const SHARED: &str = "it has a `Mutex`, an `RwLock` or an atomic, which its clones may share";
-const UPGRADE: &str = "the data is intact, so start the newer version again";
+const UPGRADE: &str = "the data is intact, so start a version that knows it: a newer version, or, if the \
+    command was dropped, the one before, until `compact` has succeeded";
 const REMEDY: &str = "run the version that wrote it. A renamed field needs \
     `#[serde(rename = \"OLD\")]`. To discard a field's data on purpose, list its place in \
     `Service::RETIRED_FIELDS`";

@@ -51,11 +51,14 @@ impl Samples {
     }
 
     fn begin(&mut self, id @ (_, length): (u32, usize)) -> usize {
-        let held = |all: &VecDeque<Sample>| all.iter().map(|it| it.bytes.len()).sum::<usize>();
-        while self.0.len() > 2 * CHECKS || !self.0.is_empty() && held(&self.0) + length > KEPT_BYTES
-        {
+        // The leader sends one command at a time that fills a window, and shorter ones beside it.
+        let is_long = |it: &Sample| it.has.len() >= WINDOW;
+        if length.div_ceil(PART_BYTES) >= WINDOW {
+            self.0.retain(|it| !is_long(it));
+        }
+        if self.0.len() > 2 * CHECKS {
             let spare = self.0.iter().position(|it| it.missing == 0);
-            self.0.remove(spare.unwrap_or(0));
+            self.0.remove(spare.or_else(|| self.0.iter().position(|it| !is_long(it))).unwrap_or(0));
         }
         let missing = length.div_ceil(PART_BYTES);
         let (bytes, has) = (vec![0; length], vec![false; missing]);
@@ -101,12 +104,23 @@ pub const PART_BYTES: usize = 1000;
 pub const CHECKS: usize = 96;
 const WINDOW: usize = 64;
 const SAMPLE_BYTES: usize = 64 << 20;
-/// Older samples are dropped to stay below this.
-const KEPT_BYTES: usize = 8 << 20;
+const _: () = assert!(2 * WINDOW > CHECKS);
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn short_commands_do_not_displace_a_long_one() {
+        let (mut samples, part, parts) = (Samples::default(), [0; PART_BYTES], 9000_u32);
+        for number in 0..parts {
+            let (length, offset) = (parts as usize * PART_BYTES, number as usize * PART_BYTES);
+            let answer = samples.add((0, length), offset, &part, |_| Sampled::Decodes);
+            assert_eq!(answer == Sampled::Decodes, number == parts - 1);
+            samples.add((number, 2 * PART_BYTES), 0, &part, |_| Sampled::Decodes);
+        }
+        assert!(samples.0.len() <= 2 * CHECKS + 1);
+    }
 
     #[test]
     fn the_parts_of_several_commands_arrive_in_any_order() {

@@ -15,37 +15,44 @@ impl Session {
         let list = self.members()?;
         let mut open: Vec<_> = list.members.iter().filter(|it| !it.is_witness()).collect();
         let mut deadline = self.now() + self.limits.write;
-        while let Some(member) = open.first() {
-            let id = member.member.id;
-            let at = place(&member.address)
-                .or(self.answered_at.filter(|_| self.answered_by == Some(id)));
-            let unfinished =
-                |why: &str| Failure::Unknown(format!("node {id} has not dropped its log: {why}"));
-            let at = at.ok_or_else(|| unfinished("its address is not known"))?;
-            let answer = self.inquire_aside(LIMIT, async |it, limit| {
-                it.probe(&[at], Probe::Compact { member: id, index }, limit).await
-            });
-            let why = match answer.unwrap_or(Probed::Silent) {
-                Probed::Answer(Compacted::Done) => {
-                    open.remove(0);
-                    deadline = self.now() + self.limits.write;
-                    continue;
-                }
+        loop {
+            let (mut reasons, mut is_advancing, mut is_hopeless) = (Vec::new(), false, false);
+            for member in std::mem::take(&mut open) {
+                let id = member.member.id;
+                let at = place(&member.address)
+                    .or(self.answered_at.filter(|_| self.answered_by == Some(id)));
+                let answer = at.map(|at| {
+                    self.inquire_aside(LIMIT, async |it, limit| {
+                        it.probe(&[at], Probe::Compact { member: id, index }, limit).await
+                    })
+                    .unwrap_or(Probed::Silent)
+                });
                 // A large state takes as long as it takes.
-                Probed::Answer(Compacted::Saving) => {
-                    deadline = self.now() + self.limits.write;
-                    "it is still writing its snapshot".to_owned()
-                }
-                Probed::Answer(Compacted::Held(why)) => why,
-                Probed::Unsupported => return Err(unfinished("upgrade its coracle first")),
-                Probed::Silent => "it does not answer; start it, or remove it".to_owned(),
-            };
-            if self.now() >= deadline {
-                return Err(unfinished(&why));
+                is_advancing |=
+                    matches!(answer, Some(Probed::Answer(Compacted::Done | Compacted::Saving)));
+                is_hopeless |= matches!(answer, None | Some(Probed::Unsupported));
+                let why = match &answer {
+                    Some(Probed::Answer(Compacted::Done)) => continue,
+                    Some(Probed::Answer(Compacted::Saving)) => "it is still writing its snapshot",
+                    Some(Probed::Answer(Compacted::Held(why))) => why,
+                    Some(Probed::Unsupported) => "upgrade its coracle first",
+                    Some(Probed::Silent) => "it does not answer; start it, or remove it",
+                    None => "its address is not known",
+                };
+                reasons.push(format!("node {id} has not dropped its log: {why}"));
+                open.push(member);
+            }
+            if open.is_empty() {
+                return Ok(());
+            }
+            if is_advancing {
+                deadline = self.now() + self.limits.write;
+            }
+            if is_hopeless || self.now() >= deadline {
+                return Err(Failure::Unknown(reasons.join(", and ")));
             }
             self.sleep(PAUSE);
         }
-        Ok(())
     }
 }
 

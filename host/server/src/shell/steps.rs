@@ -59,10 +59,6 @@ impl<M: ThreadMachine> Steps<M> {
         self.inbox.handle()
     }
 
-    pub(crate) const fn listen(&self) -> std::net::SocketAddr {
-        self.member.roster().listen
-    }
-
     /// The member's Raft node.
     pub const fn node(&self) -> &HostNode<M> {
         self.member.node()

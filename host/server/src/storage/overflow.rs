@@ -12,6 +12,8 @@ pub struct Overflow {
     pub is_allowed: bool,
     /// Whether the note could not be written since the last snapshot was submitted.
     has_failed: bool,
+    /// Whether a snapshot has succeeded since the note was last needed, or was found.
+    is_over: bool,
     /// The entry before the first one on the disk, now and after the pending snapshot.
     stored_base: Index,
     submitted_base: Index,
@@ -26,6 +28,7 @@ impl Overflow {
             needs_replay: is_noted,
             is_allowed: false,
             has_failed: false,
+            is_over: false,
             stored_base: base,
             submitted_base: base,
         }
@@ -36,7 +39,7 @@ impl Overflow {
     }
 
     pub const fn on_saved(&mut self) {
-        self.stored_base = self.submitted_base;
+        (self.stored_base, self.is_over) = (self.submitted_base, true);
     }
 }
 
@@ -45,7 +48,9 @@ impl HostStorage {
     pub(crate) fn overflow(&mut self, is_needed: bool, base: Index) -> bool {
         let Self::Disk(timed) = self else { return false };
         let overflow = &mut timed.overflow;
-        let is_spare = !is_needed && (overflow.stored_base >= base || timed.disk.keeps_long_log());
+        overflow.is_over &= !is_needed;
+        let is_spare =
+            overflow.is_over && (overflow.stored_base >= base || timed.disk.keeps_long_log());
         let is_due = if overflow.is_noted { is_spare } else { is_needed };
         if is_due && !overflow.has_failed {
             overflow.has_failed = !timed.notes.write_now(NOTE, is_needed.then_some(TEXT));
@@ -59,6 +64,20 @@ impl HostStorage {
     /// Whether the log on the disk may be longer than the memory, until a snapshot succeeds.
     pub(crate) const fn has_overflow(&self) -> bool {
         matches!(self, Self::Disk(timed) if timed.overflow.is_noted)
+    }
+
+    /// Whether that was so when the directory was opened.
+    pub(crate) const fn had_overflow(&self) -> bool {
+        matches!(self, Self::Disk(timed) if timed.overflow.needs_replay)
+    }
+
+    /// Whether the last snapshot, saved or not, was to replace the log up to this index.
+    pub(crate) fn has_tried_to_drop(&self, index: Index) -> bool {
+        match self {
+            Self::Disk(timed) => timed.overflow.submitted_base >= index,
+            Self::Background(background) => background.submitted_base >= index,
+            Self::Memory(_) | Self::Witness(_) => false,
+        }
     }
 
     /// Whether a restart would read no entry up to this index.

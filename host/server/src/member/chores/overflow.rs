@@ -2,23 +2,103 @@
 //! remove the cause.
 //!
 //! The log in memory then drops applied entries that only the disk keeps. A note in the directory
-//! tells the next start to replay them, and goes once a snapshot covers them.
+//! tells the next start to replay them, and goes once a snapshot covers them. Earlier versions
+//! ignore the note, so there is no overflow during an upgrade, which must be able to go back.
 
-use coracle::StateMachine;
+use std::collections::BTreeSet;
+
+use coracle::{Member, NodeId, RoleName, StateMachine, Ticks};
 use log::warn;
 
+use crate::inquiry::{BRIEFLY, Inquiries, Statuses, Task};
+use crate::member::contacts::Contacts;
 use crate::platform::HostNode;
 
-/// `is_needed` says whether the last snapshot was discarded, and the log may outgrow the memory.
-pub fn update<M: StateMachine>(node: &mut HostNode<M>, is_needed: bool) {
-    let base = node.raft().base().index;
-    if node.storage_mut().overflow(is_needed, base) {
-        warn!(
-            "Node {} lets its log grow on the disk until a snapshot succeeds",
-            node.raft().member().id
-        );
+pub struct Overflow {
+    inquiries: Inquiries,
+    /// The servers that last answered with an earlier version, once all have been asked.
+    earlier: Option<BTreeSet<NodeId>>,
+    ask_at: Ticks,
+    statuses: Task<Statuses>,
+}
+
+impl Overflow {
+    pub const fn new(inquiries: Inquiries) -> Self {
+        Self { inquiries, earlier: None, ask_at: Ticks(0), statuses: Task::NONE }
     }
-    if node.storage().has_overflow() {
-        node.compact_now();
+
+    /// `is_failing` says whether the last snapshot was discarded, and `has_earlier` whether the log
+    /// knows of a member with an earlier version.
+    pub fn update<M: StateMachine>(
+        &mut self,
+        node: &mut HostNode<M>,
+        contacts: &Contacts,
+        (is_failing, has_earlier): (bool, bool),
+        now: Ticks,
+    ) {
+        if !is_failing {
+            (self.earlier, self.ask_at, self.statuses) = (None, now, Task::NONE);
+        }
+        let is_needed = is_failing && !has_earlier && self.is_upgraded(node, contacts, now);
+        let (base, applied) = (node.raft().base().index, node.raft().applied());
+        if node.storage_mut().overflow(is_needed, base) {
+            warn!(
+                "Node {} lets its log grow on the disk until a snapshot succeeds",
+                node.raft().member().id
+            );
+        }
+        // The same state would fail again.
+        let is_futile = is_failing && node.storage().has_tried_to_drop(applied);
+        let is_due = is_failing || node.storage().has_overflow();
+        if is_due && !is_futile && applied >= node.raft().commit() {
+            node.compact_now();
+        }
+    }
+
+    /// Whether no other server has answered with an earlier version. A silent one must not stop the
+    /// cluster.
+    fn is_upgraded<M: StateMachine>(
+        &mut self,
+        node: &HostNode<M>,
+        contacts: &Contacts,
+        now: Ticks,
+    ) -> bool {
+        let is_server = |it: &Member| !it.is_witness();
+        if now >= self.ask_at && !self.statuses.is_running() {
+            self.ask_at = now.plus(INTERVAL);
+            let (asked, inquiries) = (contacts.others(node, is_server), self.inquiries.clone());
+            self.statuses = Task::new(async move { inquiries.statuses_of(&asked, BRIEFLY).await });
+        }
+        if let Some(statuses) = self.statuses.poll() {
+            let earlier = self.earlier.get_or_insert_default();
+            for status in statuses.values() {
+                match status.version().numbers() < FIRST_VERSION {
+                    true => earlier.insert(status.member.id),
+                    false => earlier.remove(&status.member.id),
+                };
+            }
+        }
+        let mut members = node.raft().configuration().members.iter();
+        self.earlier.as_ref().is_some_and(|ids| !members.any(|it| ids.contains(&it.member.id)))
     }
 }
+
+/// Whether a leader would have no majority without this voter, unless it sent a snapshot.
+pub fn is_indispensable<M: StateMachine>(node: &HostNode<M>, id: NodeId) -> bool {
+    let raft = node.raft();
+    let follows = |it: &&Member| {
+        let progress =
+            raft.peers().find(|peer| peer.member == it.member).and_then(|it| it.progress);
+        it.member == raft.member()
+            || it.is_witness()
+            || progress.is_some_and(|it| it.matched >= raft.base().index)
+    };
+    let voters = raft.configuration().members.iter().filter(|it| it.part.is_in_new_half());
+    let others = voters.clone().filter(|it| it.member.id != id);
+    raft.role() == RoleName::Leader
+        && (1..voters.count()).contains(&others.clone().count())
+        && 2 * others.clone().filter(follows).count() <= others.count()
+}
+
+const FIRST_VERSION: [u8; 3] = [0, 1, 2];
+const INTERVAL: Ticks = Ticks(1_000_000);

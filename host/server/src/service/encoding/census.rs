@@ -63,6 +63,8 @@ pub struct Tally {
     /// The same for the variants without content, hashed as texts.
     pub variants: u64,
     pub variant_sum: u64,
+    /// The sum of hashes of the kinds of values, some of which are encoded alike. Only if kept.
+    pub kinds: u64,
 }
 
 impl Census {
@@ -118,6 +120,13 @@ impl Census {
             .take_while(|id| *id != ROOT)
     }
 
+    /// The places directly inside one, without those that lead back to an ancestor.
+    pub fn children(&self, id: Id) -> impl Iterator<Item = Id> {
+        let place = &self.places[id];
+        let inside = place.fields.values().copied().chain(place.parts);
+        inside.filter(move |it| *it != id && self.places[*it].parent == id)
+    }
+
     /// The innermost field that contains a place.
     pub fn field_of(&self, id: Id) -> Option<Id> {
         self.path(id).find(|id| self.places[self.places[*id].parent].parts != Some(*id))
@@ -154,6 +163,10 @@ impl Tally {
         self.sum = self.sum.wrapping_add(hash);
     }
 
+    pub fn add_kind(&mut self, kind: &str) {
+        self.kinds = self.kinds.wrapping_add(hash_bytes(kind.as_bytes()));
+    }
+
     pub fn add_variant(&mut self, name: &str) {
         self.variants += 1;
         self.variant_sum = self.variant_sum.wrapping_add(hash_bytes(name.as_bytes()));
@@ -161,8 +174,12 @@ impl Tally {
 
     /// Whether the scalars are the same, even if some texts have become variants.
     pub const fn has_scalars_of(&self, other: &Self) -> bool {
-        self.sum == other.sum
-            || self.sum.wrapping_add(self.variant_sum) == other.sum.wrapping_add(other.variant_sum)
+        self.sum == other.sum || self.whole_sum() == other.whole_sum()
+    }
+
+    /// The sum of the scalars and the variants.
+    pub const fn whole_sum(&self) -> u64 {
+        self.sum.wrapping_add(self.variant_sum)
     }
 }
 

@@ -61,6 +61,29 @@ impl<'a> Item<'a> {
         std::iter::from_fn(move || parts.next().zip(parts.next()))
     }
 
+    /// The texts among the keys that lead to the byte before an offset.
+    pub fn keys_before(mut self, end: usize) -> Vec<&'a str> {
+        let (mut keys, has_it) =
+            (Vec::new(), |it: &Self| it.at < end && end <= it.at + it.bytes.len());
+        // Each step reads the whole value, which may nest without limit.
+        for _ in 0..super::reader::DEPTH {
+            let inner = match self.head() {
+                Head::Map(_) => {
+                    self.entries().find(|(_, value)| has_it(value)).map(|(key, value)| {
+                        if let Head::Scalar(ValueRef::String(text)) = key.head() {
+                            keys.extend(text.into_str());
+                        }
+                        value
+                    })
+                }
+                Head::Some | Head::Array(_) | Head::Scalar(_) => self.parts().find(has_it),
+            };
+            let Some(inner) = inner else { break };
+            self = inner;
+        }
+        keys
+    }
+
     /// A copy of this value, in which one of its parts is replaced.
     pub fn replacing(self, part: Self, by: &[u8]) -> Vec<u8> {
         let start = part.at - self.at;

@@ -14,6 +14,32 @@ pub fn count(value: &impl Serialize) -> Result<Census, String> {
     Ok(census)
 }
 
+/// A place where a copy has other kinds of values than its original.
+pub fn other_kind<T: Serialize>(
+    original: &T,
+    copy: &T,
+    root: &str,
+) -> Result<Option<String>, String> {
+    let (ours, theirs) = (count(original)?, count(copy)?);
+    let mut open = vec![(ROOT, ROOT)];
+    while let Some((id, twin)) = open.pop() {
+        let (one, other) = (ours.places[id].kept, theirs.places[twin].kept);
+        // A value that has changed may be skipped now.
+        if one.count != other.count {
+            continue;
+        }
+        if (one.kinds, one.texts, one.variants) != (other.kinds, other.texts, other.variants) {
+            return Ok(Some(ours.describe(root, id)));
+        }
+        open.extend(ours.children(id).filter_map(|child| {
+            let is_parts = ours.places[id].parts == Some(child);
+            let step = if is_parts { Step::Parts } else { Step::Field(&ours.places[child].name) };
+            Some((child, theirs.find(twin, step)?))
+        }));
+    }
+    Ok(None)
+}
+
 /// Counts one value.
 struct Place<'c> {
     census: &'c mut Census,
@@ -43,6 +69,11 @@ impl<'c> Place<'c> {
 
     fn scalar(mut self, scalar: &ValueRef<'_>) -> Result<(), Error> {
         self.tally().add_scalar(scalar);
+        match scalar {
+            ValueRef::F32(_) | ValueRef::F64(_) => self.tally().add_kind("float"),
+            ValueRef::Binary(_) => self.tally().add_kind("bytes"),
+            _ => {}
+        }
         Ok(())
     }
 
@@ -181,11 +212,13 @@ impl<'c> Serializer for Place<'c> {
         self.scalar(&ValueRef::Nil)
     }
 
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Error> {
+    fn serialize_some<T: Serialize + ?Sized>(mut self, value: &T) -> Result<(), Error> {
+        self.tally().add_kind("some");
         value.serialize(self)
     }
 
-    fn serialize_unit(self) -> Result<(), Error> {
+    fn serialize_unit(mut self) -> Result<(), Error> {
+        self.tally().add_kind("unit");
         self.serialize_none()
     }
 

@@ -1,20 +1,19 @@
 //! Finds what a type has lost of the bytes that it decoded.
 //!
 //! The [census](super::census) shows where the decoded value differs. A name that is gone there may
-//! have an alias, or be converted or skipped. serde does not tell, so the bytes are decoded again
-//! with that part spoiled: the result changes only if the type reads it.
+//! have an alias, or be converted or skipped. [Trials](super::trials) tell these from a loss.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::census::{Census, Id, Place, ROOT, Tally};
-use super::item::NO_NAME;
-use super::written::Walk;
+use super::trials::Trials;
+use super::written::{Sample, Samples, Walk};
 use super::{Document, Rules, kept};
-use crate::service::fingerprint::{self, Fingerprint};
+use crate::service::fingerprint::Fingerprint;
 
 /// How a decoded value differs from what was written.
 #[derive(Default)]
@@ -41,6 +40,8 @@ pub enum Lost {
     /// A map or a text takes a name for data.
     Name,
     Elements,
+    /// The type knows a field, but drops some of its values.
+    Values,
 }
 
 /// What the census shows.
@@ -50,6 +51,15 @@ struct Differences {
     changed: Vec<Id>,
     /// The names that the reader may have ignored.
     doubtful: Vec<Id>,
+    /// Those of them that no other place of their record has replaced.
+    gaps: BTreeMap<Id, Gap>,
+}
+
+#[derive(Clone, Copy)]
+enum Gap {
+    Always,
+    /// The reader lacks the field this often, and has it elsewhere.
+    Times(u64),
 }
 
 pub fn find<T: Serialize + DeserializeOwned>(
@@ -61,50 +71,83 @@ pub fn find<T: Serialize + DeserializeOwned>(
     let mut census = kept::count(decoded)?;
     let retired = Walk::new(document, &mut census, rules).run()?.retired;
     let mut differences = Differences::default();
-    differences.compare(&census, ROOT, Some(ROOT));
-    let Differences { mut lost, changed, doubtful } = differences;
+    differences.compare(&census, ROOT, Some(ROOT), true);
+    let Differences { lost, changed, doubtful, gaps } = differences;
+    let describe = |census: &Census, id| census.describe(rules.root, id);
+    let mut changed: BTreeSet<_> = changed.into_iter().map(|id| describe(&census, id)).collect();
+    let mut lost =
+        Vec::from_iter(lost.into_iter().map(|(kind, id)| (kind, id, describe(&census, id))));
     // In a full census, one unknown field makes thousands of places doubtful.
     if !doubtful.is_empty() && (lost.is_empty() || !census.is_full) {
+        let wanted = doubtful.into_iter().map(|id| (id, Samples::of(&census.places[id]))).collect();
         let mut walk = Walk::new(document, &mut census, rules);
-        walk.samples.extend(doubtful.into_iter().map(|id| (id, Default::default())));
+        walk.samples = wanted;
         let samples = walk.run()?.samples;
-        let mut trials = Trials { document, fingerprint, left: TRIALS };
+        let mut trials = Trials::new::<T>(document, fingerprint);
         for (id, samples) in samples {
-            let is_variant = census.places[id].is_variant;
-            for name in samples.names {
-                let is_read = match is_variant {
-                    true => trials.matters::<T>(name, NO_NAME)?,
-                    false => trials.matters::<T>(name.end..name.end, WRAPPER)?,
-                };
-                if !is_read {
-                    lost.push((if is_variant { Lost::Variant } else { Lost::Field }, id));
-                    break;
-                }
-            }
+            let (place, gap) = (&census.places[id], gaps.get(&id).copied());
+            let Some((kind, place)) = examine(&mut trials, place, &samples, gap, &mut changed)?
+            else {
+                continue;
+            };
+            lost.push((kind, id, place.to_owned()));
             // All names inside an unknown field are ignored too.
-            if lost.last() == Some(&(Lost::Field, id)) {
+            if kind == Lost::Field {
                 break;
             }
         }
     }
-    let describe = |id| census.describe(rules.root, id);
-    let loss = lost.into_iter().min().map(|(kind, id)| Loss {
+    let loss = lost.into_iter().min().map(|(kind, id, place)| Loss {
         kind,
         name: census.places[id].name.to_string(),
-        place: describe(id),
+        place,
     });
-    Ok(Findings { loss, changed: changed.into_iter().map(describe).collect(), retired })
+    Ok(Findings { loss, changed, retired })
+}
+
+/// Tries the samples of a doubtful name, and returns what is lost where.
+fn examine<'s>(
+    trials: &mut Trials<'_, '_>,
+    place: &Place,
+    samples: &'s Samples,
+    gap: Option<Gap>,
+    changed: &mut BTreeSet<String>,
+) -> Result<Option<(Lost, &'s str)>, String> {
+    let is_untried = |longest: &&Sample| samples.names.iter().all(|it| it.name != longest.name);
+    for sample in samples.names.iter().chain(samples.longest.as_ref().filter(is_untried)) {
+        let (kind, is_read) = match place.is_variant {
+            true => (Lost::Variant, trials.reads_variant(sample)?),
+            false => (Lost::Field, trials.reads_field(sample)?),
+        };
+        if !is_read {
+            return Ok(Some((kind, &sample.place)));
+        }
+    }
+    let Some((gap, longest)) = gap.zip(samples.longest.as_ref()) else { return Ok(None) };
+    let is_kept = match gap {
+        Gap::Times(times) => trials.has_defaults(samples, times)?,
+        Gap::Always => trials.keeps_value(longest)?.unwrap_or_else(|| {
+            changed.insert(longest.place.clone());
+            true
+        }),
+    };
+    Ok((!is_kept).then_some((Lost::Values, &longest.place)))
 }
 
 impl Differences {
     /// Compares what was written at one place with what was kept at another, if anything.
-    fn compare(&mut self, census: &Census, id: Id, counterpart: Option<Id>) {
-        let (place, other) = (&census.places[id], counterpart.map(|id| &census.places[id]));
+    /// `is_whole` says whether all values around it were kept.
+    fn compare(&mut self, census: &Census, id: Id, counterpart: Option<Id>, is_whole: bool) {
+        let place = &census.places[id];
+        let is_regrouped = counterpart.is_some_and(|other| is_regrouped(census, id, other));
+        self.changed.extend(is_regrouped.then_some(id));
+        let other = counterpart.filter(|_| !is_regrouped).map(|id| &census.places[id]);
         if let Some(other) = other {
             self.compare_values(census, id, &other.kept);
         }
+        let is_whole = is_whole && other.is_some_and(|it| is_alike(&place.written, &it.kept));
         if let Some(parts) = place.parts {
-            self.compare(census, parts, other.and_then(|it| it.parts));
+            self.compare(census, parts, other.and_then(|it| it.parts), is_whole);
         }
         for (name, &child) in place.fields.iter().chain(&place.variants) {
             let Place { written, is_variant, parent, .. } = census.places[child];
@@ -126,8 +169,21 @@ impl Differences {
             }
             match other {
                 _ if is_variant => {}
-                Some(other) if kept.count == 0 => self.follow_rename(census, child, other),
-                _ => self.compare(census, child, same.copied()),
+                Some(other) if kept.count == 0 => {
+                    if !self.follow_rename(census, child, other) {
+                        self.gaps.extend(is_whole.then_some((child, Gap::Always)));
+                        self.compare(census, child, None, false);
+                    }
+                }
+                Some(other) if is_whole && written.count > kept.count => {
+                    let times = written.count - kept.count;
+                    let mut siblings = other.fields.values().map(|it| &census.places[*it]);
+                    if !siblings.any(|it| it.kept.count == it.written.count + times) {
+                        self.gaps.insert(child, Gap::Times(times));
+                    }
+                    self.compare(census, child, same.copied(), false);
+                }
+                _ => self.compare(census, child, same.copied(), is_whole),
             }
         }
     }
@@ -148,8 +204,8 @@ impl Differences {
         }
     }
 
-    /// Compares a field that is gone with the new field that has taken its place.
-    fn follow_rename(&mut self, census: &Census, id: Id, record: &Place) {
+    /// Compares a field that is gone with the new field that has taken its place, if there is one.
+    fn follow_rename(&mut self, census: &Census, id: Id, record: &Place) -> bool {
         let place = &census.places[id];
         let is_new = |new: &&Id| {
             let Place { kept, written, .. } = census.places[**new];
@@ -161,21 +217,41 @@ impl Differences {
         };
         let attempt = |new: &Id| {
             let mut found = Self::default();
-            found.compare(census, id, Some(*new));
+            found.compare(census, id, Some(*new), false);
             // The pairing is a guess, so only a collection that is partly there has lost anything.
-            found.lost.retain(|(kind, _)| *kind == Lost::Elements && has_data(census, *new));
+            found.lost.retain(|(kind, _)| *kind == Lost::Elements);
+            if !has_data(census, *new) {
+                found.changed.extend(found.lost.drain(..).map(|(_, id)| id));
+            }
             found
         };
         let attempts = record.fields.values().take(RENAMES).filter(is_new).map(attempt);
-        match attempts.min_by_key(|it| (it.lost.len(), it.changed.len(), it.doubtful.len())) {
-            Some(found) => {
-                self.lost.extend(found.lost);
-                self.changed.extend(found.changed);
-                self.doubtful.extend(found.doubtful);
-            }
-            None => self.compare(census, id, None),
-        }
+        let best = attempts.min_by_key(|it| (it.lost.len(), it.changed.len(), it.doubtful.len()));
+        let Some(found) = best else { return false };
+        self.lost.extend(found.lost);
+        self.changed.extend(found.changed);
+        self.doubtful.extend(found.doubtful);
+        true
     }
+}
+
+/// Whether no record at a place has gone, or become another kind of value.
+const fn is_alike(written: &Tally, kept: &Tally) -> bool {
+    written.elements == kept.elements
+        && written.scalars + written.variants >= kept.scalars + kept.variants
+}
+
+/// Whether a list has become a shorter map or the reverse, with all its elements further inside.
+fn is_regrouped(census: &Census, id: Id, counterpart: Id) -> bool {
+    fn holds(census: &Census, id: Id, elements: u64) -> bool {
+        let place = &census.places[id];
+        place.kept.elements == elements && !place.is_tuple
+            || census.children(id).any(|it| holds(census, it, elements))
+    }
+    let (written, kept) = (census.places[id].written, census.places[counterpart].kept);
+    written.elements > kept.elements
+        && (written.entries > 0) != (kept.entries > 0)
+        && holds(census, counterpart, written.elements)
 }
 
 /// Whether the reader has anything but empty collections at a place.
@@ -185,39 +261,12 @@ fn has_data(census: &Census, id: Id) -> bool {
     place.kept.elements > 0 || fields.any(|it| has_data(census, *it))
 }
 
-struct Trials<'a, 'b> {
-    document: &'a mut Document<'b>,
-    fingerprint: Fingerprint,
-    left: usize,
-}
-
-impl Trials<'_, '_> {
-    /// Whether replacing these bytes changes what the document decodes to.
-    fn matters<T: Serialize + DeserializeOwned>(
-        &mut self,
-        range: std::ops::Range<usize>,
-        by: &[u8],
-    ) -> Result<bool, String> {
-        let too_many = || format!("it differs in more than {TRIALS} ways, too many to compare");
-        self.left = self.left.checked_sub(1).ok_or_else(too_many)?;
-        let read = |bytes: &[u8]| fingerprint::unordered(&super::decode::<T>(bytes)?);
-        // In place, since a state may be large.
-        let bytes = self.document.bytes.to_mut();
-        bytes.reserve_exact(by.len());
-        let original: Vec<_> = bytes.splice(range.clone(), by.iter().copied()).collect();
-        let spoiled = read(bytes);
-        bytes.splice(range.start..range.start + by.len(), original);
-        // A default that is random, or the time, changes the result by itself.
-        Ok(spoiled.map_or(true, |it| it != self.fingerprint && read(bytes) == Ok(self.fingerprint)))
-    }
-}
-
 impl Loss {
     /// Describes it with the place that `RETIRED_FIELDS` would need.
     pub fn with_place(&self) -> String {
         match self.kind {
             Lost::Field | Lost::Variant | Lost::Name => format!("{self}, at `{}`", self.place),
-            Lost::Elements => self.to_string(),
+            Lost::Elements | Lost::Values => self.to_string(),
         }
     }
 }
@@ -235,13 +284,10 @@ impl fmt::Display for Loss {
                 "unknown name `{name}`, which `flatten` or `untagged` would take for data"
             ),
             Lost::Elements => write!(f, "`{place}` would lose elements"),
+            Lost::Values => write!(f, "`{place}` would lose values, which its type does not keep"),
         }
     }
 }
 
-/// Turns the value after it into `{[nil, true]: value}`, which hardly any type accepts.
-const WRAPPER: &[u8] = b"\x81\x92\xc0\xc3";
-/// Each trial decodes the value up to the spoiled part.
-const TRIALS: usize = 4096;
 /// The fields that are considered for one that is gone.
 const RENAMES: usize = 128;

@@ -1,16 +1,21 @@
 //! Decodes the containers around marks, and leaves everything else to `rmp_serde`.
 
+use std::cell::Cell;
+
 use rmp_serde::decode::Error;
 use serde::de::value::{MapAccessDeserializer, MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
 
 use super::item::{Head, Item};
 
-pub fn read<T: DeserializeOwned>(item: Item<'_>) -> Result<T, String> {
-    T::deserialize(Reader { item, depth: DEPTH }).map_err(|error| {
+/// An error comes with the offset up to which the bytes were read.
+pub fn read<T: DeserializeOwned>(item: Item<'_>) -> Result<T, (String, usize)> {
+    let end = &Cell::new(0);
+    T::deserialize(Reader { item, depth: DEPTH, end }).map_err(|error| {
         let why = error.to_string();
-        let is_missing = why.starts_with("missing field");
-        if is_missing { format!("{why}, which needs a `#[serde(default)]`") } else { why }
+        let advice =
+            why.starts_with("missing field").then_some(", which needs a `#[serde(default)]`");
+        (why + advice.unwrap_or_default(), end.get())
     })
 }
 
@@ -19,13 +24,14 @@ struct Reader<'a> {
     item: Item<'a>,
     /// The nesting that is still allowed.
     depth: usize,
+    end: &'a Cell<usize>,
 }
 
 impl<'a> Reader<'a> {
     /// Creates the readers of this value's parts.
     fn enter(self) -> Result<impl Fn(Item<'a>) -> Self, Error> {
         let depth = Some(self.depth - 1).filter(|it| *it > 0).ok_or(Error::DepthLimitExceeded)?;
-        Ok(move |item| Self { item, depth })
+        Ok(move |item| Self { item, depth, ..self })
     }
 
     fn entries(self) -> Result<impl Iterator<Item = (Self, Self)>, Error> {
@@ -72,10 +78,12 @@ macro_rules! methods {
             if self.item.has_marks {
                 return self.$own(visitor);
             }
-            let mut plain = rmp_serde::Deserializer::new(self.item.bytes);
-            plain.set_max_depth(self.depth);
             // serde assumes this style inside `tag`, `untagged` and `flatten`.
-            (&mut plain.with_human_readable()).$method($($argument,)* visitor)
+            let mut plain = rmp_serde::Deserializer::new(self.item.bytes).with_human_readable();
+            plain.set_max_depth(self.depth);
+            let value = (&mut plain).$method($($argument,)* visitor);
+            self.end.set(self.item.at + self.item.bytes.len() - plain.get_ref().len());
+            value
         }
     )+)*};
 }

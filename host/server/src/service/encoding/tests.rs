@@ -9,6 +9,7 @@ use serde_json::json;
 use super::*;
 
 mod builds;
+mod places;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Old {

@@ -5,10 +5,11 @@ use std::ops::Range;
 
 use rmpv::ValueRef;
 
-use super::census::{Census, Id, PLACES, ROOT, Step, Tally};
+use super::census::{Census, Id, PLACES, Place, ROOT, Step, Tally};
 use super::item::{Head, Item};
 use super::names::Cursor;
 use super::reader::DEPTH;
+use super::trials::TRIALS;
 use super::{Document, Rules};
 use crate::guards::hash::{hash_bytes, mix};
 
@@ -23,7 +24,7 @@ pub struct Walk<'a> {
     depth: usize,
     /// The root's name, and those that lead to the current value.
     path: Vec<&'a str>,
-    /// Hashes of the tags and tuple positions around it, which may decide its type.
+    /// Hashes of the names, tags and tuple positions around it, which may decide its type.
     context: Vec<u64>,
     /// The places whose data a bare entry of `RETIRED_FIELDS` has discarded.
     pub retired: BTreeSet<String>,
@@ -33,8 +34,34 @@ pub struct Walk<'a> {
 
 #[derive(Default)]
 pub struct Samples {
-    pub names: Vec<Range<usize>>,
+    pub names: Vec<Sample>,
     seen: BTreeSet<u64>,
+    /// The field with the longest value, which a narrower type is the likeliest to ignore.
+    pub longest: Option<Sample>,
+    /// The shortest distinct values, by length and hash: how often each occurs, and its first name.
+    pub values: BTreeMap<(usize, u64), (u64, Range<usize>)>,
+    /// How often the field may be missing, because it has its default or is retired.
+    pub excused: u64,
+    /// How many scalars the reader lacks, and the sum of their hashes. A value that fits comes first.
+    missing: (u64, u64),
+}
+
+impl Samples {
+    pub fn of(Place { written, kept, .. }: &Place) -> Self {
+        let times = written.count.saturating_sub(kept.count);
+        Self {
+            missing: (times, written.whole_sum().wrapping_sub(kept.whole_sum())),
+            ..Self::default()
+        }
+    }
+}
+
+pub struct Sample {
+    pub name: Range<usize>,
+    /// The length of a field's value.
+    pub length: usize,
+    /// Its whole path. The census has one place for a field and an ancestor of the same name.
+    pub place: String,
 }
 
 /// What a key of a map is.
@@ -74,7 +101,7 @@ impl<'a> Walk<'a> {
         }
         match Head::read(&mut self.rest).ok_or("it is not MessagePack")? {
             Head::Some => self.value(id)?,
-            Head::Map(length) => self.map(id, length)?,
+            Head::Map(length) => self.map(id, length, whole)?,
             Head::Array(length) => match self.as_bytes(id, whole) {
                 Some(bytes) => {
                     self.tally(id).add_scalar(&ValueRef::Binary(&bytes));
@@ -98,7 +125,7 @@ impl<'a> Walk<'a> {
                 let variant = self.name(id, Step::Variant(name), true)?;
                 let hash = mix(id as u64, hash_bytes(name.as_bytes()));
                 if self.census.places[variant].is_variant {
-                    self.sample(variant, at..self.at(), hash);
+                    self.sample(variant, name, at..self.at(), hash);
                 }
                 self.context.push(hash);
             }
@@ -138,9 +165,9 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    fn map(&mut self, id: Id, length: usize) -> Result<(), String> {
-        let (outer, mut all_names, mut wanted) = (self.context.len(), 0_u64, Vec::new());
-        let mut has_entries = false;
+    fn map(&mut self, id: Id, length: usize, whole: &[u8]) -> Result<(), String> {
+        let (outer, mut has_entries) = (self.context.len(), false);
+        let all_names = self.add_names(id, length, whole)?;
         for _ in 0..length {
             let at = self.at();
             let Key::Name { name, is_noted, is_default } = self.key(id, length) else {
@@ -150,23 +177,48 @@ impl<'a> Walk<'a> {
             };
             self.skip()?;
             let range = at..self.at();
-            all_names = all_names.wrapping_add(hash_bytes(name.as_bytes()));
             self.path.push(name);
-            if self.is_dispensable(id, name, is_default) {
+            let is_excused = is_default || self.is_placed();
+            if is_excused && !self.is_kept(id, name) || self.is_bare(id, name) {
                 self.skip()?;
-            } else {
-                let field = self.name(id, Step::Field(name), is_noted)?;
-                wanted.extend(
-                    (!is_default && self.samples.contains_key(&field)).then_some((field, range)),
-                );
-                self.value(field)?;
+                self.path.pop();
+                continue;
             }
+            let field = self.name(id, Step::Field(name), is_noted)?;
+            self.value(field)?;
             self.path.pop();
+            match self.samples.get_mut(&field) {
+                Some(samples) if is_excused => samples.excused += 1,
+                Some(_) => {
+                    self.sample(field, name, range.clone(), all_names);
+                    self.sample_value(field, name, range);
+                }
+                None => {}
+            }
         }
         self.tally(id).collections += u64::from(has_entries);
-        wanted.into_iter().for_each(|(field, range)| self.sample(field, range, all_names));
         self.context.truncate(outer);
         Ok(())
+    }
+
+    /// Adds the names of the record at the start of `whole` to the context, and returns their hash.
+    fn add_names(&mut self, id: Id, length: usize, whole: &[u8]) -> Result<u64, String> {
+        let mut all_names = 0_u64;
+        if self.samples.is_empty() || length > RECORD_FIELDS {
+            return Ok(all_names);
+        }
+        for (key, _) in Item::first(whole)?.entries() {
+            if let Head::Scalar(ValueRef::String(text)) = key.head()
+                && let Some(field) =
+                    text.as_str().and_then(|it| self.census.find(id, Step::Field(it)))
+            {
+                let hash = mix(mix(id as u64, field as u64), 0);
+                self.context.push(hash);
+                all_names = all_names.wrapping_add(hash);
+            }
+        }
+        self.context.push(mix(mix(id as u64, length as u64), 1));
+        Ok(all_names)
     }
 
     fn entry(&mut self, id: Id) -> Result<(), String> {
@@ -208,15 +260,16 @@ impl<'a> Walk<'a> {
         self.census.places[id].fields.values().any(|it| self.census.places[*it].kept.count > 0)
     }
 
-    /// Whether the field at the end of the path need not be kept.
-    fn is_dispensable(&mut self, id: Id, name: &str, is_default: bool) -> bool {
-        let is_placed = |entry: &&str| {
+    /// Whether the field at the end of the path is retired by its place.
+    fn is_placed(&self) -> bool {
+        self.rules.retired.iter().any(|entry| {
             let mut path = self.path.iter().rev();
             entry.contains('.') && entry.rsplit('.').all(|name| path.next() == Some(&name))
-        };
-        if is_default && !self.is_kept(id, name) || self.rules.retired.iter().any(is_placed) {
-            return true;
-        }
+        })
+    }
+
+    /// Whether a field is retired by its bare name.
+    fn is_bare(&mut self, id: Id, name: &str) -> bool {
         let is_retired = self.rules.retired.contains(&name);
         if is_retired && !self.is_kept(id, name) && self.retired.len() < RETIRED_PLACES {
             self.retired.insert(format!("{}.{name}", self.census.describe(self.rules.root, id)));
@@ -249,13 +302,38 @@ impl<'a> Walk<'a> {
     }
 
     /// Keeps a wanted name if its surroundings show anything new.
-    fn sample(&mut self, id: Id, name: Range<usize>, neighbours: u64) {
+    fn sample(&mut self, id: Id, text: &str, name: Range<usize>, neighbours: u64) {
+        let length = self.at() - name.end;
         let Some(samples) = self.samples.get_mut(&id) else { return };
-        let before = samples.seen.len();
-        if samples.names.len() < SAMPLES {
-            samples.seen.extend(self.context.iter().chain([&neighbours]));
+        let (before, count) = (samples.seen.len(), samples.names.len());
+        // One more than can be tried makes the comparison fail.
+        if count <= TRIALS {
+            samples.seen.extend(&self.context);
+            samples.seen.extend((count < COMBINATIONS).then_some(neighbours));
         }
-        samples.names.extend((samples.seen.len() > before).then_some(name));
+        if samples.seen.len() > before {
+            samples.names.push(Sample { name, length, place: place(&self.path, text) });
+        }
+    }
+
+    /// Counts the value of a wanted field, which ends here.
+    fn sample_value(&mut self, id: Id, text: &str, name: Range<usize>) {
+        let value = &self.bytes[name.end..self.at()];
+        let Some(samples) = self.samples.get_mut(&id) else { return };
+        let (length, mut tally) = (value.len(), Tally::default());
+        if let Some(Head::Scalar(scalar)) = Head::read(&mut { value }) {
+            tally.add_scalar(&scalar);
+        }
+        let (times, sum) = samples.missing;
+        let rank =
+            if tally.scalars > 0 && tally.sum.wrapping_mul(times) == sum { 0 } else { length };
+        samples.values.entry((rank, hash_bytes(value))).or_insert_with(|| (0, name.clone())).0 += 1;
+        if samples.values.len() > VALUES {
+            samples.values.pop_last();
+        }
+        if samples.longest.as_ref().is_none_or(|it| it.length < length) {
+            samples.longest = Some(Sample { name, length, place: place(&self.path, text) });
+        }
     }
 
     fn skip(&mut self) -> Result<(), String> {
@@ -272,8 +350,13 @@ impl<'a> Walk<'a> {
     }
 }
 
+fn place(path: &[&str], name: &str) -> String {
+    format!("{}.{name}", path.join("."))
+}
+
 /// A longer map whose keys are not noted as names is taken for data.
 const RECORD_FIELDS: usize = 256;
-/// The most samples of one place.
-const SAMPLES: usize = 256;
+/// After this many samples of a place, a new combination of known names is no new kind of record.
+const COMBINATIONS: usize = 256;
+const VALUES: usize = 1024;
 const RETIRED_PLACES: usize = 16;

@@ -131,3 +131,23 @@ fn two_builds_are_compared_unless_their_states_show_different_types() {
     assert_eq!(differ((1, 0), (1.0, 0)), None);
     assert_eq!(differ((Before::Idle, 1), (Before::Busy, Some(1))), None);
 }
+
+#[test]
+fn a_set_that_version_0_1_1_hashes_in_order_is_not_compared_with_it() {
+    /// Writes its element as `imbl` does.
+    struct HashSet(u8);
+    impl Serialize for HashSet {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            let mut elements = serializer.serialize_seq(Some(1))?;
+            ser::SerializeSeq::serialize_element(&mut elements, &self.0)?;
+            ser::SerializeSeq::end(elements)
+        }
+    }
+    fn of(state: &impl Serialize, build: u64) -> Digest {
+        let (shape, outline) = outline(state).unwrap();
+        Digest { value: digest(state), build, shape, outline: Some(outline), restored: None }
+    }
+    // That version takes it for a list.
+    assert_eq!(of(&HashSet(1), 1).differs_from(of(&vec![1], 2)), None);
+    assert_eq!(of(&HashSet(1), 1).differs_from(of(&HashSet(2), 2)), Some(true));
+}

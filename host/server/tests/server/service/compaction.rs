@@ -50,11 +50,12 @@ fn a_command_can_leave_the_code_once_all_members_have_compacted() {
 fn a_compaction_names_the_member_that_is_down() {
     let site = Site::new::<3>();
     let member = |id| site.member::<Jobs>(id).patience(Duration::from_secs(10)).start().unwrap();
-    let [first, _second, third] = [1, 2, 3].map(member);
-    until("it has joined", || third.command(push(1)).wait().is_ok());
-    third.stop().unwrap();
-    let why = first.compact().wait().unwrap_err().to_string();
-    assert!(why.contains("node 3 has not dropped its log: it does not answer"), "{why}");
+    let [first, second, third] = [1, 2, 3].map(member);
+    until("it has joined", || first.command(push(1)).wait().is_ok());
+    first.stop().unwrap();
+    let why = third.compact().wait().unwrap_err().to_string();
+    assert!(why.contains("node 1 has not dropped its log: it does not answer"), "{why}");
+    assert!([second, third].iter().all(|node| node.status().wait().unwrap().base.index.0 > 0));
 }
 
 #[test]

@@ -5,7 +5,7 @@ mod stock;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{self, Child, Stdio};
 
-use super::snapshots::{LOG_BYTES, LOG_ENTRIES};
+use super::snapshots::{HALF_A_LOG, LOG_BYTES, LOG_ENTRIES};
 use super::*;
 use stock::{Order, Stock};
 
@@ -192,6 +192,34 @@ fn a_field_of_an_earlier_snapshot_is_dropped_as_before() {
     (0..2 * LOG_ENTRIES).for_each(|_| _ = one.ask("0"));
     drop(one);
     assert_eq!(current::<Smaller>(&site, 1).read(|it| it.total).wait(), Ok(500));
+}
+
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade"]
+fn no_log_outgrows_the_memory_beside_the_latest_release() {
+    /// Its snapshots lack a field that has no default.
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Broken {
+        #[serde(skip_serializing)]
+        _total: u64,
+    }
+    impl Service for Broken {
+        const NAME: &str = "stock";
+        type Command = Order;
+        type Response = ();
+        fn apply(&mut self, _: Order) {}
+    }
+    let site = Site::new::<2>();
+    let (one, two) = (Earlier::start(LATEST, &site, 1), current::<Broken>(&site, 2));
+    let overflows = || site.path().join("2/overflow").exists();
+    lead(&two, 2);
+    (0..HALF_A_LOG).for_each(|_| two.command(Order::Add(0)).wait().unwrap());
+    until("the alarm", || warnings(two.status().wait().unwrap()).contains(&"bad_snapshot"));
+    thread::sleep(Duration::from_secs(2));
+    assert!(!overflows());
+    drop(one);
+    let _one = current::<Stock>(&site, 1);
+    until("it overflows", overflows);
 }
 
 const LATEST: &str = "77e3ed17";

@@ -67,3 +67,39 @@ fn a_long_command_is_checked_many_parts_at_a_time_and_the_status_shows_the_build
     assert_eq!(one.command("x".repeat(1_000_000)).wait(), Ok(1_000_001));
     assert!(most.load(Ordering::Relaxed) >= 64, "{most:?}");
 }
+
+/// Its builds differ in the precision of their commands.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Scale<T, const BUILD: u8>(T);
+
+impl<T, const BUILD: u8> Service for Scale<T, BUILD>
+where
+    T: Clone + Serialize + serde::de::DeserializeOwned + Send + 'static,
+{
+    const NAME: &str = "scale";
+    type Command = T;
+    type Response = ();
+
+    fn apply(&mut self, weight: T) {
+        self.0 = weight;
+    }
+}
+
+#[test]
+fn a_scalar_that_changes_is_kept_from_a_member_whose_version_is_unknown() {
+    let site = Site::new::<3>();
+    let start = || [1, 2].map(|id| site.member::<Scale<f32, 1>>(id).start().unwrap());
+    let (nodes, third) = (start(), site.member::<Scale<f32, 2>>(3).start().unwrap());
+    let report = |place: usize| members::session(&site.ports[place..=place]).report().unwrap();
+    nodes[0].command(1.0).wait().unwrap();
+    until("it has announced its build", || {
+        (0..2).all(|place| report(place).other_builds == [NodeId(3)])
+    });
+    third.stop().unwrap();
+    nodes.into_iter().for_each(|node| _ = node.stop().unwrap());
+    let _nodes = start();
+    let remote = Remote::<Scale<f64, 3>>::connect(site.list()).unwrap();
+    remote.command(0.5).wait().unwrap();
+    let why = refusal(remote.command(0.1).wait());
+    assert!(why.starts_with("node 3 ") && why.contains("would change"), "{why}");
+}

@@ -1,5 +1,6 @@
 //! Snapshots that cannot be read back, and the thread that writes them.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -116,6 +117,109 @@ fn a_cluster_without_snapshots_takes_commands_until_one_removes_the_cause() {
     });
     nodes.into_iter().for_each(|node| _ = node.stop().unwrap());
     send(&start()[0], None);
+}
+
+#[test]
+fn a_member_that_lags_catches_up_from_members_that_restarted_without_a_snapshot() {
+    let site = Site::new::<3>();
+    let start = |id| site.member::<Births>(id).log(LOG_BYTES, LOG_ENTRIES).start().unwrap();
+    let [one, two, three] = [1, 2, 3].map(start);
+    let send = |sign| one.command(sign).wait().unwrap();
+    let reaches = |node: &ServiceHandle<Births>, count| {
+        until("it has caught up", || node.read_local(|it| it.count).wait() == Ok(count));
+    };
+    let mut count = send(Some(-1));
+    for _ in 0..2 * LOG_ENTRIES {
+        count = send(None);
+        [&two, &three].into_iter().for_each(|node| node.read(|_| ()).wait().unwrap());
+    }
+    reaches(&three, count);
+    three.stop().unwrap();
+    (0..5).for_each(|_| count = send(None));
+    reaches(&two, count);
+    [one, two].into_iter().for_each(|node| _ = node.stop().unwrap());
+    let nodes = [1, 2, 3].map(start);
+    reaches(&nodes[2], count);
+}
+
+#[test]
+fn the_alarm_lasts_as_long_as_its_cause() {
+    let is_raised = |node: &ServiceHandle<Births>| {
+        warnings(node.status().wait().unwrap()).contains(&"bad_snapshot")
+    };
+    let raise = |node: &ServiceHandle<Births>| {
+        node.command(Some(-1)).wait().unwrap();
+        let why = node.compact().wait().unwrap_err().to_string();
+        assert!(why.contains("could not be restored") && is_raised(node), "{why}");
+    };
+    let clear = |node: &ServiceHandle<Births>| {
+        node.command(Some(1)).wait().unwrap();
+        until("the alarm ends", || !is_raised(node));
+    };
+    let (site, patience) = (Site::new::<1>(), Duration::from_secs(5));
+    let start = || site.member::<Births>(1).patience(patience).start().unwrap();
+    let node = start();
+    raise(&node);
+    node.stop().unwrap();
+    let node = start();
+    until("the alarm returns", || is_raised(&node));
+    clear(&node);
+    node.stop().unwrap();
+
+    let in_memory = Server::service(Births::default()).id(1).members(site.list());
+    let node = in_memory.patience(patience).start().unwrap();
+    raise(&node);
+    clear(&node);
+}
+
+#[test]
+fn a_member_stays_while_the_others_need_a_snapshot_that_fails() {
+    let site = Site::new::<3>();
+    let member = |id| site.member::<Births>(id).log(LOG_BYTES, LOG_ENTRIES);
+    let start = |id| member(id).patience(Duration::from_secs(10)).start().unwrap();
+    let [one, _two, three] = [1, 2, 3].map(start);
+    until("it has joined", || three.command(None).wait().is_ok());
+    three.stop().unwrap();
+    until("it is gone", || one.command(Some(-1)).wait().is_ok());
+    (0..2 * LOG_ENTRIES).for_each(|_| _ = one.command(None).wait().unwrap());
+    let three = start(3);
+    assert!(refusal(one.remove_member(2).wait()).contains("bad_snapshot"));
+    let count = one.command(Some(1)).wait().unwrap();
+    until("it has caught up", || three.read_local(|it| it.count).wait() == Ok(count));
+    one.remove_member(2).wait().unwrap();
+}
+
+#[test]
+fn an_idle_member_does_not_repeat_a_snapshot_that_has_failed() {
+    static TRIES: AtomicU64 = AtomicU64::new(0);
+    #[derive(Clone, Default, Deserialize)]
+    struct Unwritable;
+    impl Serialize for Unwritable {
+        fn serialize<S: serde::Serializer>(&self, _: S) -> Result<S::Ok, S::Error> {
+            TRIES.fetch_add(
+                u64::from(thread::current().name() == Some("snapshot")),
+                Ordering::Relaxed,
+            );
+            Err(serde::ser::Error::custom("never"))
+        }
+    }
+    impl Service for Unwritable {
+        const NAME: &str = "unwritable";
+        type Command = ();
+        type Response = ();
+
+        fn apply(&mut self, (): ()) {}
+    }
+    let (site, tries) = (Site::new::<1>(), || TRIES.load(Ordering::Relaxed));
+    let node = site.member::<Unwritable>(1).log(LOG_BYTES, LOG_ENTRIES).start().unwrap();
+    (0..2 * LOG_ENTRIES).for_each(|_| node.command(()).wait().unwrap());
+    let mut last = 0;
+    until("it rests", || {
+        thread::sleep(Duration::from_millis(1500));
+        std::mem::replace(&mut last, tries()) == last
+    });
+    node.command(()).wait().unwrap();
+    until("it tries again", || tries() > last);
 }
 
 #[test]

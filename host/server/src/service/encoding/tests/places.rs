@@ -1,0 +1,161 @@
+//! Losses that a count at one place could hide, and differences that only look like one.
+
+use super::*;
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Limit<T> {
+    max: T,
+}
+
+#[test]
+fn a_field_that_only_some_values_lose_is_found_in_any_order() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Job<T> {
+        name: String,
+        #[serde(flatten)]
+        limit: Option<Limit<T>>,
+    }
+    fn jobs<T>(limits: [T; 2]) -> Vec<Job<T>> {
+        limits.map(|max| Job { name: old().job, limit: Some(Limit { max }) }).into()
+    }
+    for limits in [[1, 300], [300, 1], [1, -1], [-1, 1], [200, -1]] {
+        let lost = read_as::<Vec<Job<u8>>>(&jobs(limits)).unwrap_err();
+        assert!(lost.contains("max`") && !lost.starts_with("a warning"), "{limits:?}: {lost}");
+    }
+    assert!(read_as::<Vec<Job<u8>>>(&jobs([1, 200])).is_ok());
+}
+
+#[test]
+fn the_names_around_a_record_tell_its_kinds_apart() {
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Either<T> {
+        A { job: New, a: u8 },
+        B { job: T, b: u8 },
+    }
+    let both = vec![Either::A { job: new(1), a: 0 }, Either::B { job: new(1), b: 0 }];
+    assert_eq!(read_as::<Vec<Either<Old>>>(&both).unwrap_err(), "unknown field `priority`");
+}
+
+#[test]
+fn a_field_may_start_to_skip_its_default() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Sparse {
+        #[serde(default = "usual", skip_serializing_if = "is_usual")]
+        max: u32,
+    }
+    const fn usual() -> u32 {
+        500
+    }
+    const fn is_usual(max: &u32) -> bool {
+        *max == usual()
+    }
+    let all = Vec::from_iter((0..3000).map(|max| Limit { max }));
+    assert_eq!(read_as::<Vec<Sparse>>(&all).unwrap().len(), 3000);
+    assert_eq!(read_as::<Sparse>(&Limit { max: usual() }).unwrap().max, usual());
+}
+
+#[test]
+fn a_field_is_not_taken_for_an_ancestor_of_its_name() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct State<T> {
+        jobs: Vec<T>,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Project<T> {
+        jobs: u32,
+        #[serde(flatten)]
+        rest: T,
+    }
+    let bytes = |rest| {
+        encode_state(&State { jobs: vec![Project { jobs: 3, rest }] }, WRITER).unwrap().bytes
+    };
+    let place = |priority, retired| {
+        let (_, findings) = read::<State<Old>>(&bytes(new(priority)), retired).unwrap();
+        findings.loss.map(|loss| loss.place)
+    };
+    assert_eq!(place(0, &[]).unwrap(), "state.jobs.jobs");
+    assert_eq!(place(0, &["state.jobs.jobs"]), None);
+    assert_eq!(place(1, &["state.jobs.jobs", "state.jobs"]).unwrap(), "state.jobs.priority");
+}
+
+#[test]
+fn a_field_that_is_read_but_never_kept_is_lost() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Forgets<T> {
+        #[serde(rename = "max", skip_serializing)]
+        _max: Option<T>,
+    }
+    let why = "`state.max` would lose values, which its type does not keep";
+    assert_eq!(restore_as::<Forgets<u64>>(&Limit { max: 5 }).unwrap_err(), why);
+    assert_eq!(restore_as::<Forgets<Vec<Old>>>(&Limit { max: [old()] }).unwrap_err(), why);
+    assert!(restore_as::<Forgets<u64>>(&Limit { max: None::<u64> }).is_ok());
+    let bytes = encode_state(&Limit { max: 5 }, WRITER).unwrap().bytes;
+    assert!(understand::<Forgets<u64>>(&bytes, &["state.max"]).is_ok());
+}
+
+#[test]
+fn a_scalar_that_changes_does_not_excuse_another_variant() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(from = "i8")]
+    struct Unsigned(i8);
+    impl From<i8> for Unsigned {
+        fn from(number: i8) -> Self {
+            Self(number.abs())
+        }
+    }
+    let with = |at| encode_command(&(Limit { max: Unsigned(-1) }, Holding { at }));
+    assert_eq!(Vec::from_iter(with(Untagged::Number(7)).unwrap().changed), ["command.max"]);
+    let why = with(Untagged::Other(Some(7_u8))).err().unwrap();
+    assert!(why.ends_with("look alike, at `command.at`"), "{why}");
+}
+
+#[test]
+fn a_list_may_be_regrouped_unless_that_drops_elements() {
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(from = "Vec<New>")]
+    struct Grouped<const MOST: usize>(BTreeMap<u8, Vec<New>>);
+    impl<const MOST: usize> From<Vec<New>> for Grouped<MOST> {
+        fn from(jobs: Vec<New>) -> Self {
+            let mut groups = BTreeMap::<_, Vec<_>>::new();
+            for job in jobs.into_iter().take(MOST) {
+                groups.entry(job.priority).or_default().push(job);
+            }
+            Self(groups)
+        }
+    }
+    let jobs = Holding { at: Vec::from_iter((0..10).map(|it| new(it % 3))) };
+    assert_eq!(read_as::<Holding<Grouped<10>>>(&jobs).unwrap_err(), "a warning for `state.at`");
+    let lost = read_as::<Holding<Grouped<9>>>(&jobs);
+    assert_eq!(lost.unwrap_err(), "`state.at` would lose elements");
+}
+
+#[test]
+fn a_number_that_reads_back_as_a_text_is_another_variant() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(from = "u64")]
+    struct Money(String);
+    impl From<u64> for Money {
+        fn from(number: u64) -> Self {
+            Self(number.to_string())
+        }
+    }
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Amount {
+        Money(Money),
+        Count(u64),
+    }
+    let why = encode_command(&Holding { at: Amount::Count(5) }).err().unwrap();
+    assert!(why.ends_with("look alike, at `command.at`"), "{why}");
+}
+
+#[test]
+fn a_state_that_does_not_decode_says_where() {
+    let wide = || Holding { at: vec![Tagged::Push(Limit { max: 3_u128 })] };
+    let why = "it cannot be read back: u128 is not supported, near `state.at.max`";
+    assert_eq!(encode_state(&(wide(), old()), WRITER).err().unwrap(), why);
+    assert_eq!(encode_state(&(Some(()), wide()), WRITER).err().unwrap(), why);
+    let narrow = restore_as::<Holding<Limit<u8>>>(&Holding { at: Limit { max: 300 } });
+    assert!(narrow.unwrap_err().ends_with("near `state.at.max`"));
+}
