@@ -3,14 +3,13 @@
 use std::io;
 
 use coracle::{
-    EntryKind, Index, LogSize, Member, Members, Memory, NodeId, Options, Raft, Seal, StateMachine,
+    EntryKind, Index, LogSize, Member, Members, Memory, Node, NodeId, Options, Platform, Raft, Seal,
 };
 use coracle_disk::{RaftError, Recovered, SnapshotReader, walk};
 use rand_core::Rng;
 
 use super::HostStorage;
 use super::metered::Metered;
-use crate::platform::HostNode;
 
 /// The latest configuration, committed or not, and its entry. It has no members if it cannot be
 /// decoded.
@@ -51,8 +50,13 @@ pub fn log_needed(recovered: &Recovered, (bytes, entries): (usize, usize)) -> (u
 
 /// Like [`Recovered::replay`], but keeps the latest entries in memory: no snapshot can replace them
 /// for a member that lags.
-pub fn replay_overflow<M: StateMachine>(
-    node: &mut HostNode<M>,
+pub fn replay_overflow<
+    P: Platform,
+    const MEMBERS: usize,
+    const SESSIONS: usize,
+    const PENDING: usize,
+>(
+    node: &mut Node<P, MEMBERS, SESSIONS, PENDING>,
     recovered: &Recovered,
 ) -> Result<(), RaftError> {
     // Half of the log is certain to fit.
