@@ -30,7 +30,7 @@ use coracle::{StateMachine, Timing};
 #[cfg(feature = "http")]
 use coracle_http::Tap;
 use coracle_machines::store::{Query, Response};
-use coracle_server::address::address_like;
+use coracle_server::address::{address_like, listen_address};
 use coracle_server::{End, Failure, Handle, Roster, Server, ThreadMachine, Traffic};
 use coracle_store::{Store, Watches};
 use log::{Level, info, log, warn};
@@ -42,8 +42,9 @@ use crate::os::sync::mpsc::{
     Receiver, RecvTimeoutError, SyncSender, TryRecvError, channel, sync_channel,
 };
 use crate::os::{self, Instant, IsTerminal, Steps, UdpSocket, bind, thread};
+use crate::settings::machines::with_host_name;
 use crate::settings::state_machine::machine;
-use crate::settings::{key, memory};
+use crate::settings::{key, memory, reach};
 use crate::system::lines::{Line, in_utf8, read_line};
 #[cfg(target_os = "linux")]
 use crate::system::notify::Notifier;
@@ -167,8 +168,8 @@ fn open<M: ThreadMachine>(
     timing: Timing,
     server: impl Fn() -> Server<M>,
 ) -> io::Result<Option<Opened<M>>> {
-    let roster = once_it_is_there(arguments, || arguments.roster())?;
-    let socket = once_it_is_there(arguments, || socket(arguments, &roster))?;
+    let mut roster = once_it_is_there(arguments, || arguments.roster())?;
+    let socket = once_it_is_there(arguments, || bind_current(arguments, &mut roster))?;
     let Some(socket) = socket else { return Ok(None) };
     let advertised = arguments.advertised(&roster)?;
     if let Some(name) = advertised.as_ref().filter(|_| arguments.is_service()) {
@@ -212,7 +213,7 @@ fn open<M: ThreadMachine>(
         if let Some(file) = unformed::file_of(arguments) {
             unformed::await_cluster(file, open(configured().wait_to_be_added())?, tell_manager)?;
         }
-        open(configured())
+        open(configured()).map_err(|error| with_remedy(arguments, error))
     })?;
     if let Some(path) = arguments.data_dir().filter(|it| !arguments.is_witness() && is_public(it)) {
         warn!(
@@ -220,7 +221,9 @@ fn open<M: ThreadMachine>(
             path.display()
         );
     }
-    arguments.file.iter().flat_map(|file| file.tilde_warnings()).for_each(|it| warn!("{it}"));
+    if let Some(file) = arguments.file {
+        file.tilde_warnings().chain(reach::local_listeners(file)).for_each(|it| warn!("{it}"));
+    }
     if let Some(file) = arguments.own_file() {
         members::follow(file, &steps.handle(), Duration::from_micros(timing.heartbeat.0))?;
     }
@@ -253,6 +256,9 @@ fn run_alone<M: ThreadMachine>(
     if !arguments.is_witness() {
         heed_signals(&steps.handle())?;
     }
+    #[cfg(feature = "http")]
+    late::show();
+    #[cfg(not(feature = "http"))]
     tell_manager("the node runs");
     if steps.run()? == End::Removed {
         complain(removed(steps));
@@ -296,7 +302,7 @@ fn run_controlled<M: ThreadMachine>(
 /// takes: after a power cut its machine may be up before the others, and nobody is there to start it again.
 fn once_it_is_there<T>(
     arguments: &NodeArguments,
-    take: impl Fn() -> io::Result<T>,
+    mut take: impl FnMut() -> io::Result<T>,
 ) -> io::Result<T> {
     let (mut is_told, mut pause) = (false, SHORTEST_PAUSE);
     loop {
@@ -329,6 +335,39 @@ fn tell_manager(status: &str) {
 /// Whether an address is not there yet, or no member answers yet.
 const fn is_passing(kind: ErrorKind) -> bool {
     matches!(kind, ErrorKind::AddrNotAvailable | ErrorKind::TimedOut)
+}
+
+/// Binds the address that the node's name means now: after a boot, DNS may still have the previous one.
+fn bind_current(arguments: &NodeArguments, roster: &mut Roster) -> io::Result<Option<UdpSocket>> {
+    let error = match socket(arguments, roster) {
+        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => error,
+        bound => return bound,
+    };
+    let name = arguments.listens_on()?.as_deref().and_then(with_host_name);
+    let port = roster.listen.port();
+    if let Some(name) = &name
+        && listen_address(name)? != roster.listen
+    {
+        *roster = arguments.roster()?;
+    }
+    let name = name.map(|name| format!("{name}: ")).unwrap_or_default();
+    let remedy = match arguments.file {
+        Some(_) => format!("set listen = \":{port}\" under [node]"),
+        None => format!("pass it to --advertise, with --listen :{port}"),
+    };
+    let why = format!("{name}{error} (if a router forwards that address here, {remedy})");
+    Err(io::Error::new(error.kind(), why))
+}
+
+/// Adds the way out for a machine that was set up at a wrong address, and so never became a voter.
+fn with_remedy(arguments: &NodeArguments, error: io::Error) -> io::Error {
+    match arguments.own_file().filter(|_| error.to_string().contains(" is a member at ")) {
+        Some(file) => {
+            let why = format!("{error}. {}", crate::setup::join_anew(file));
+            io::Error::new(error.kind(), why)
+        }
+        None => error,
+    }
 }
 
 /// The node's socket; none for one under control whose address is in use, which says so itself.

@@ -32,8 +32,6 @@ use crate::settings::config_file::{ConfigFile, Machine};
 use crate::settings::machines::check_name;
 use crate::text::timing::Span;
 
-pub use address::misleads;
-
 /// The options that `init`, `join` and `restore` share.
 #[derive(Args, Default)]
 pub struct MachineArguments {
@@ -98,7 +96,7 @@ impl MachineArguments {
         let (what, option) = if self.name.as_ref().is_some_and(|name| *name != own.name) {
             (format!("the name {}", own.name), "--name")
         } else if self.address.as_ref().is_some_and(|wanted| !wanted.is(&own.address)) {
-            (format!("the address {}", own.address), "--address, or change that under [machines]")
+            (format!("the address {}", own.address), OTHER_ADDRESS)
         } else if self.listen.as_ref().is_some_and(|wanted| !wanted.is(listen)) {
             (format!("a node that listens on {listen}"), "--listen, or change that under [node]")
         } else if data_dir.is_some_and(|directory| directory != file.data_dir) {
@@ -118,6 +116,15 @@ fn differs(file: &ConfigFile, what: &str, remedy: &str) -> io::Error {
     ))
 }
 
+/// How to correct a machine that has joined with an address at which the others cannot reach it.
+pub fn join_anew(file: &ConfigFile) -> String {
+    format!(
+        "If this machine has joined with a wrong address, set it up anew, with `coracle join --replace` and \
+         the right --address. {}",
+        start_over(file)
+    )
+}
+
 fn start_over(file: &ConfigFile) -> String {
     let (path, data) = (file.path.display(), file.data_dir.display());
     format!(
@@ -129,4 +136,7 @@ fn parse_name(text: &str) -> Result<String, String> {
     check_name(text).map(|()| text.to_owned())
 }
 
+const OTHER_ADDRESS: &str = "--address. For a voter that has moved, change that under [machines], and behind \
+    NAT set `listen` under [node]. A machine that has never voted must be set up anew, with `coracle join \
+    --replace` and the right --address";
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -6,13 +6,15 @@ import pty
 import re
 import signal
 import socket
+import ssl
 import subprocess
 import termios
 import threading
+import time
 from contextlib import closing, contextmanager, suppress
 
 import pytest
-from cluster import PATIENCE, WITNESS, Refused, encode, until
+from cluster import PATIENCE, PROGRAM, WITNESS, Refused, encode, until
 from source import ETCD_PROGRAMS, Etcd, dump, revision
 from test_certificates import context, issue
 from test_operations import LEASE, hold, renew
@@ -100,6 +102,8 @@ def test_keys_keep_their_revisions_and_versions_and_new_revisions_are_higher(clu
     assert "copied 3003 keys and 1 lease," in output and f"as of version {revision(before)} " in output
     assert "etcd-large" in output and "went on" not in output
     assert etcd.backup.stat().st_mode & 0o777 == 0o600
+    restoring = [PROGRAM, "restore", etcd.backup, "--data-dir", cluster.folder / "drill"]
+    assert "etcd-large" in subprocess.run(restoring, capture_output=True, text=True, check=True).stderr
     assert dump(old) == before
 
     new = restore(cluster, etcd, "--etcd-large")
@@ -288,6 +292,31 @@ def test_tls_verifies_etcd_and_presents_a_certificate(cluster, etcd):
     subprocess.run(sign.split(), input=request, check=True)
     etcd.copy(trust, f"--cert={pki}/plain.crt", f"--key={pki}/etcd.key")
     assert summary(cluster, etcd)["keys"] == 1
+
+
+@pytest.mark.parametrize(
+    ("key", "days", "name", "refusal"),
+    [
+        ("rsa:2048", 1, "", ""),
+        ("rsa:2048", 0, "", "expired"),
+        ("rsa:2048", 1, "192.0.2.1", "not valid for name"),
+        ("ec -pkeyopt ec_paramgen_curve:P-521", 1, "", "P-521"),
+    ],
+)
+def test_a_self_signed_certificate_is_trusted_by_itself(cluster, etcd, key, days, name, refusal):
+    own = cluster.folder / "own"
+    names = f"-subj /CN=etcd -addext subjectAltName=IP:{name or etcd.host} -addext basicConstraints=CA:TRUE"
+    request = subprocess.check_output(f"openssl req -new -newkey {key} -nodes {names} -keyout {own}.key".split())
+    sign = f"openssl x509 -req -key {own}.key -copy_extensions copy -days {days} -out {own}.crt"
+    subprocess.run(sign.split(), input=request, check=True)
+    # A certificate of zero days is valid in this second only.
+    time.sleep(0 if days else 2)
+    lax = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    lax.check_hostname, lax.verify_mode = False, ssl.CERT_NONE
+    etcd.start(f"--cert-file={own}.crt", f"--key-file={own}.key", tls=lax).put("k")
+    assert (refusal or "v2 API") in etcd.copy(f"--cacert={own}.crt", status=1 if refusal else 0)
+    if not refusal:
+        assert "--cacert must have" in etcd.copy(f"--cacert={issue(cluster, 'pki')}/ca.crt", status=1)
 
 
 def test_members_that_do_not_answer_are_skipped_and_named(etcd):

@@ -257,6 +257,14 @@ impl NodeArguments {
         Ok(listed.filter(|listed| address_like(listed, roster.listen).is_ok()))
     }
 
+    /// The address to listen on, as it was written.
+    ///
+    /// # Errors
+    /// If the file is unusable.
+    pub fn listens_on(&self) -> io::Result<Option<String>> {
+        Ok(self.listen.clone().or(self.listed()?.map(|(_, listed, _)| listed)))
+    }
+
     /// Resolves the nodes of the cluster.
     ///
     /// # Errors

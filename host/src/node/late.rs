@@ -1,13 +1,14 @@
 //! Starts a TCP listener once its address exists. The node votes meanwhile.
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use coracle_http::Gateway;
 use log::{info, warn};
 
-use crate::os::thread;
+use crate::os::{Instant, thread};
 use crate::system::threads;
 
 /// A gateway that runs, or will, until this is dropped.
@@ -26,27 +27,33 @@ impl Listener {
         may_wait: bool,
         start: impl Fn() -> io::Result<Option<Gateway>> + Send + 'static,
     ) -> io::Result<Self> {
-        let mut told = match start() {
+        match start() {
             Err(error) if may_wait && error.kind() == ErrorKind::AddrNotAvailable => {
                 warn!("{error}; this node runs without {flag} until that address exists");
-                error.kind()
+                missing().insert(flag, error.to_string());
             }
             started => return Ok(Self { _gateway: Arc::new(started?.into()) }),
-        };
+        }
         let gateway = Arc::new(OnceLock::new());
         let wanted = Arc::downgrade(&gateway);
         threads::spawn("listener", move || {
+            let mut told = Instant::now();
             while let Some(slot) = wanted.upgrade() {
-                match start() {
+                let why = match start() {
                     Ok(started) => {
                         slot.get_or_init(|| started);
+                        missing().remove(flag);
+                        show();
                         return info!("The address of {flag} exists now");
                     }
                     // Ending the node now would cost the cluster a vote, and nobody may be watching.
-                    Err(error) if std::mem::replace(&mut told, error.kind()) != error.kind() => {
-                        warn!("{error}; this node runs without {flag}, and keeps trying");
-                    }
-                    Err(_) => {}
+                    Err(error) => error.to_string(),
+                };
+                let is_new = missing().insert(flag, why.clone()).as_ref() != Some(&why);
+                if is_new || told.elapsed() >= REMINDER {
+                    warn!("{why}; this node runs without {flag}, and keeps trying");
+                    show();
+                    told = Instant::now();
                 }
                 drop(slot);
                 thread::sleep(PAUSE);
@@ -56,4 +63,20 @@ impl Listener {
     }
 }
 
+/// Tells the service manager that the node runs, and which listeners it lacks.
+pub fn show() {
+    // The lock is held while telling, so that an older state never follows a newer one.
+    let missing = missing();
+    let lacks: Vec<_> =
+        missing.iter().map(|(flag, why)| format!(", without {flag}: {why}")).collect();
+    super::tell_manager(&format!("the node runs{}", lacks.concat()));
+}
+
+/// The flags of the listeners that wait, with the reasons.
+fn missing() -> MutexGuard<'static, BTreeMap<&'static str, String>> {
+    static MISSING: Mutex<BTreeMap<&str, String>> = Mutex::new(BTreeMap::new());
+    MISSING.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 const PAUSE: Duration = Duration::from_secs(1);
+const REMINDER: Duration = Duration::from_secs(300);

@@ -11,10 +11,10 @@ use coracle_store::Client;
 use coracle_store::health::{Health, Problem, Severity};
 
 use crate::os;
-use crate::settings::config_file::adopted_names;
-use crate::settings::key;
+use crate::settings::config_file::{adopted, adopted_names};
 use crate::settings::machines::{Machine, Registry};
 use crate::settings::servers::{ServersArguments, limit};
+use crate::settings::{key, reach};
 use crate::text::print::{complain, delivered, print};
 use crate::text::timing::Span;
 
@@ -43,6 +43,11 @@ pub fn run(arguments: &HealthArguments) -> ExitCode {
     let mut overview = Overview::check(&mut client, timeout, &adopted_names(), date());
     if let Some(problem) = old_machine(&mut client, &overview.cluster) {
         overview.cluster.add_problem(problem);
+    }
+    // A node's status does not tell of its listeners, so only this machine's can be checked.
+    for text in adopted().into_iter().flat_map(reach::missing_listeners) {
+        let remedy = "bring that address up, or correct it under [node] and restart the node";
+        overview.cluster.add_problem(Problem::new(Severity::Warning, "no_listener", text, remedy));
     }
     arguments.report(&overview)
 }

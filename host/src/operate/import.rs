@@ -13,6 +13,7 @@ use coracle_store::Backup;
 use coracle_store::memory::suitable_limit;
 
 use crate::operate::backup;
+use crate::operate::restore::LARGE_VALUES;
 use crate::settings::sizes::{STORE_BYTES, STORE_KEYS, parse_size, store_capacity};
 use crate::settings::{config_file, memory};
 use crate::setup::invitation::Hidden;
@@ -143,9 +144,11 @@ fn describe(copied: &Copied, capacity: Capacity) {
     ));
     if used.keys == 0 {
         complain("warning: etcd has no keys in its v3 API; those of the v2 API are not copied");
+    } else {
+        complain("if etcd also has keys in its v2 API, those are not copied");
     }
     if *has_large_values {
-        complain("warning: some values exceed 1 MiB: give the servers `etcd-large = true`");
+        complain(LARGE_VALUES);
     }
     if *latest > revision {
         complain(format_args!(

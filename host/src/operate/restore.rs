@@ -7,9 +7,10 @@ use std::process::ExitCode;
 
 use clap::Args;
 use coracle::{EntryId, Epoch, Index};
-use coracle_machines::store::Capacity;
+use coracle_machines::store::{Capacity, MAX_VALUE_BYTES};
 use coracle_server::{Failure, Restore};
 use coracle_store::Store;
+use coracle_store::mvcc::KeyRange;
 
 use crate::operate::inspect::backup;
 use crate::os;
@@ -70,6 +71,9 @@ pub fn run(arguments: &RestoreArguments) -> ExitCode {
         Ok((backup, store)) => (backup.last(), backup.epoch(), store),
         Err(why) => return failed(format_args!("error: {why}; nothing was changed")),
     };
+    if store.view().items(&KeyRange::ALL).any(|item| item.value.len() > MAX_VALUE_BYTES) {
+        complain(LARGE_VALUES);
+    }
     let RestoreArguments { machine, force, profile, no_invitation, .. } = arguments;
     let sets_up = machine.describe_a_machine() || *force || profile.is_some() || *no_invitation;
     let restored = match machine.data_dir.as_deref().filter(|_| !sets_up) {
@@ -226,6 +230,8 @@ fn parse_owner(text: &str) -> Result<(u32, u32), String> {
 
 /// Leaves room for further restores below 2^53.
 const MAX_VERSION: u64 = 1 << 52;
+pub const LARGE_VALUES: &str =
+    "warning: some values exceed 1 MiB: to write such values, the servers need `etcd-large = true`";
 const BY_HAND: &str = "For a node that is started with flags";
 const MACHINE_OPTIONS: [&str; 7] =
     ["name", "address", "no_start", "timeout", "force", "profile", "no_invitation"];

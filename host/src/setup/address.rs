@@ -8,6 +8,7 @@ use coracle_server::address::{listen_address, normalize};
 use crate::os::{self, IsTerminal, UdpSocket};
 use crate::settings::config_file::{ConfigFile, Machine};
 use crate::settings::machines::{fits, with_host_name};
+use crate::settings::reach::{is_forwarded, misleads};
 use crate::text::print::complain;
 
 /// The value of `--address` or `--listen`, of which either part may be missing.
@@ -38,7 +39,9 @@ impl Bound {
     /// The options for `[node]` that this address needs.
     pub fn options(&self) -> Vec<(String, String)> {
         let Some(listen) = &self.listen else { return Vec::new() };
-        let advertise = (!fits(&self.text, listen)).then_some(("advertise", &self.text));
+        let is_implied = fits(&self.text, listen) || is_forwarded(&self.text, listen);
+        let is_implied = is_implied || is_own_name(&self.text);
+        let advertise = (!is_implied).then_some(("advertise", &self.text));
         let all = [("listen", listen)].into_iter().chain(advertise);
         all.map(|(key, value)| (key.to_owned(), value.clone())).collect()
     }
@@ -80,26 +83,40 @@ impl Wanted {
     }
 
     /// Binds this address, or `listen` if a router forwards it there. `server` is one of the cluster to
-    /// join. If a router lies in between, an address that this machine lacks is taken to be forwarded.
+    /// join. If a router lies in between, a public address outside this machine's networks is taken to be
+    /// forwarded. Any other that it lacks is more likely mistyped.
     pub fn bind(&self, listen: Option<&Self>, server: Option<SocketAddr>) -> io::Result<Bound> {
         let text = self.complete(PORT, || server.map_or_else(only, toward))?;
         let address = listen_address(&text)?;
         let forwarded = |listen: &Self| {
-            bind(&text, Some(&listen.complete(address.port(), || Ok(wildcard(address)))?))
+            bind(&text, Some(&listen.complete(address.port(), || Ok(wildcard(address)))?), server)
         };
         if let Some(listen) = listen {
             return forwarded(listen);
         }
-        match bind(&text, None) {
+        let (is_routed, is_private) = (server.is_some_and(is_remote), is_private(address.ip()));
+        match bind(&text, None, server) {
             Err(error)
-                if error.kind() == ErrorKind::AddrNotAvailable && server.is_some_and(is_remote) =>
+                if error.kind() == ErrorKind::AddrNotAvailable
+                    && is_routed
+                    && !is_private
+                    && is_remote(address) =>
             {
                 complain(format_args!(
-                    "This machine does not have the address {}, so a router must forward UDP port {} to it.",
+                    "This machine does not have the address {}, so a router must forward UDP port {} to the \
+                     same port here.",
                     address.ip(),
                     address.port()
                 ));
                 forwarded(&Self::default())
+            }
+            Ok(bound) if is_routed && is_private => {
+                complain(format_args!(
+                    "The servers are in another network, and must reach this machine at its private address \
+                     {}. Behind NAT, it needs its public IP address as --address.",
+                    address.ip()
+                ));
+                Ok(bound)
             }
             bound => bound,
         }
@@ -115,17 +132,65 @@ pub fn bind_own(file: &ConfigFile, own: &Machine) -> io::Result<Bound> {
     open(&own.address, address, file.option("listen").or(everywhere.as_deref()))
 }
 
-/// Binds an address, or `listen` in its place, to show that it is this machine's and free.
-pub fn bind(text: &str, listen: Option<&str>) -> io::Result<Bound> {
+/// Binds an address, or `listen` in its place, to show that it is this machine's and free. `server` is one
+/// of the cluster to join.
+pub fn bind(text: &str, listen: Option<&str>, server: Option<SocketAddr>) -> io::Result<Bound> {
     let address = listen_address(text)?;
-    let fail = |kind, why: &str| io::Error::new(kind, format!("{why}; {}", alternatives()));
     if let Some(why) = misleads(text, address) {
-        return Err(fail(ErrorKind::InvalidInput, &why));
+        let Some(real) = real_address(address, listen, server)? else {
+            let why = format!("{why}; correct /etc/hosts, or {}", alternatives());
+            return Err(io::Error::new(ErrorKind::InvalidInput, why));
+        };
+        let everywhere = SocketAddr::new(wildcard(address), address.port()).to_string();
+        let bound = open(text, real, listen.or(Some(&everywhere)))?;
+        return Ok(Bound { listen: listen.map(str::to_owned), ..bound });
     }
     if address.ip().is_unspecified() || address.ip().is_multicast() {
-        return Err(fail(ErrorKind::InvalidInput, &format!("others cannot send to {text}")));
+        let why = format!("others cannot send to {text}; {}", alternatives());
+        return Err(io::Error::new(ErrorKind::InvalidInput, why));
     }
     open(text, address, listen)
+}
+
+/// What other machines find under the name that Debian maps to a loopback address here, if that is clear.
+fn real_address(
+    found: SocketAddr,
+    listen: Option<&str>,
+    server: Option<SocketAddr>,
+) -> io::Result<Option<SocketAddr>> {
+    let local = listen.map(listen_address).transpose()?;
+    // The node widens no other address, and another port means NAT.
+    if found.ip() != OWN_NAME || local.is_some_and(|it| it.port() != found.port()) {
+        return Ok(None);
+    }
+    let given = local.map(|it| it.ip()).filter(|ip| !ip.is_unspecified() && *ip != OWN_NAME);
+    let ip = match (given, server) {
+        (Some(ip), _) => Some(ip),
+        (None, Some(server)) => Some(toward(server)?),
+        (None, None) => match offered()?.as_slice() {
+            [(_, only)] => Some(*only),
+            _ => None,
+        },
+    };
+    Ok(ip.filter(IpAddr::is_ipv4).map(|ip| SocketAddr::new(ip, found.port())))
+}
+
+/// Whether this is a name that Debian maps to a loopback address here.
+fn is_own_name(text: &str) -> bool {
+    listen_address(text).is_ok_and(|it| it.ip() == OWN_NAME && misleads(text, it).is_some())
+}
+
+/// Where others may reach this machine if its name does not tell, as on Debian. Otherwise none.
+pub fn stand_ins(file: &ConfigFile) -> io::Result<Vec<SocketAddr>> {
+    let Some(own) = file.own().filter(|own| is_own_name(&own.address)) else {
+        return Ok(Vec::new());
+    };
+    let local = listen_address(file.option("listen").unwrap_or(&own.address))?;
+    if !local.ip().is_unspecified() && local.ip() != OWN_NAME {
+        return Ok(vec![local]);
+    }
+    let all = offered()?.into_iter().filter(|(_, ip)| ip.is_ipv4());
+    Ok(all.map(|(_, ip)| SocketAddr::new(ip, local.port())).collect())
 }
 
 fn open(text: &str, address: SocketAddr, listen: Option<&str>) -> io::Result<Bound> {
@@ -156,13 +221,12 @@ fn open(text: &str, address: SocketAddr, listen: Option<&str>) -> io::Result<Bou
     Ok(Bound { text: text.to_owned(), address, listen: listen.map(str::to_owned), socket })
 }
 
-/// Explains if a host name means a loopback address here, as Debian's 127.0.1.1 does.
-pub fn misleads(text: &str, found: SocketAddr) -> Option<String> {
-    let (host, _) = text.rsplit_once(':')?;
-    let is_meant = host.eq_ignore_ascii_case("localhost") || text.parse::<SocketAddr>().is_ok();
-    (found.ip().is_loopback() && !is_meant).then(|| {
-        format!("{host} resolves to {} here, which other machines cannot reach", found.ip())
-    })
+/// Whether an address is of a range for local networks and VPNs.
+fn is_private(ip: IpAddr) -> bool {
+    match ip {
+        IpAddr::V4(ip) => ip.is_private() || matches!(ip.octets(), [100, 64..=127, ..]),
+        IpAddr::V6(ip) => ip.is_unique_local(),
+    }
 }
 
 /// This machine's address on the route to another. Nothing is sent.
@@ -284,6 +348,8 @@ fn interfaces() -> io::Result<Vec<Interface>> {
 }
 
 const PORT: u16 = 9000;
+/// What Debian maps a machine's own name to. A node with such a name listens on all interfaces.
+const OWN_NAME: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 1));
 /// Interfaces that lead only to this machine's containers and virtual machines.
 const LOCAL_BRIDGES: [&str; 7] = ["docker", "podman", "virbr", "lxcbr", "lxdbr", "incusbr", "cni"];
 
@@ -320,6 +386,15 @@ mod tests {
         assert_eq!(offered(&newer), "pass --address with fd00::1 (eth0)");
         let both = [&newer[..], &[("eth0", "10.0.0.1"), ("br0", "10.1.0.1")]].concat();
         assert_eq!(offered(&both), "pass --address with 10.0.0.1 (eth0) or 10.1.0.1 (br0)");
+    }
+
+    #[test]
+    fn addresses_of_local_networks_and_vpns_are_private() {
+        let is_private = |text: &str| is_private(text.parse().unwrap());
+        assert!(
+            ["172.16.2.22", "100.64.0.33", "100.127.0.1", "fd00::1"].into_iter().all(is_private)
+        );
+        assert!(!["203.0.113.7", "100.128.0.1", "2001:db8::1"].into_iter().any(is_private));
     }
 
     #[test]

@@ -12,8 +12,8 @@ use coracle_server::address::listen_address;
 use crate::cli::{Action, Cli};
 use crate::settings::config_file::options::node_words;
 use crate::settings::config_file::{self, ConfigFile, Machine};
-use crate::settings::key;
-use crate::settings::machines::{cache, fits};
+use crate::settings::machines::cache;
+use crate::settings::{key, reach};
 use crate::system::files;
 use crate::text::print::{complain, failed, give};
 
@@ -90,6 +90,8 @@ pub(super) fn check(file: &ConfigFile) -> io::Result<String> {
     let members = cache::read(&file.data_dir);
     let warnings = file.listed.iter().filter_map(|it| warning(it, members.as_deref()));
     let warnings = warnings.chain(file.tilde_warnings()).chain(unadvertised(file));
+    let warnings =
+        warnings.chain(reach::missing_listeners(file)).chain(reach::local_listeners(file));
     warnings.for_each(|warning| complain(format_args!("warning: {warning}")));
     Ok(lines.join("\n"))
 }
@@ -174,12 +176,23 @@ fn check_node(file: &ConfigFile) -> io::Result<Vec<String>> {
     Ok(words)
 }
 
-/// Warns if the node would tell the others where it listens instead of its listed address.
+/// Warns if the node would tell the others another address than its listed one.
 fn unadvertised(file: &ConfigFile) -> Option<String> {
-    let (address, listen) = (&file.own()?.address, file.option("listen")?);
-    let is_same =
-        || listen_address(address).is_ok_and(|it| listen_address(listen).ok() == Some(it));
-    (file.option("advertise").is_none() && !fits(address, listen) && !is_same()).then(|| {
+    let own @ Machine { address, .. } = file.own()?;
+    let is_same = |other: &str| {
+        other == address
+            || listen_address(address).is_ok_and(|it| listen_address(other).ok() == Some(it))
+    };
+    if let Some(advertised) = file.option("advertise") {
+        return (!is_same(advertised)).then(|| {
+            format!(
+                "the node tells the others {advertised}, not its address {address}: correct `advertise` \
+                 under [node], or its line under [machines]"
+            )
+        });
+    }
+    let listen = file.option("listen")?;
+    (!reach::advertises(file, own, listen) && !is_same(listen)).then(|| {
         format!(
             "the node listens on {listen}, and does not tell the others its address {address}. If a router \
              forwards that here, add advertise = \"{address}\" under [node]"
@@ -199,6 +212,6 @@ fn warning(listed: &Machine, members: Option<&[Machine]>) -> Option<String> {
     }
     match listen_address(address) {
         Err(error) => Some(format!("the address of {name} does not resolve: {error}")),
-        Ok(found) => crate::setup::misleads(address, found),
+        Ok(found) => reach::misleads(address, found),
     }
 }

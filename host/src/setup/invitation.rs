@@ -11,11 +11,12 @@ use coracle_server::address::{listen_address, look_up_servers};
 use coracle_store::Client;
 use rustix::termios::{self, LocalModes, OptionalActions, Termios};
 
-use super::{lineage, misleads};
+use super::{address, lineage};
 use crate::os::{self, IsTerminal};
-use crate::settings::config_file::{self, ConfigFile};
+use crate::settings::config_file::{self, ConfigFile, Machine};
 use crate::settings::key;
 use crate::settings::machines::{Registry, cache};
+use crate::settings::reach::misleads;
 use crate::system::files;
 use crate::text::print::{complain, print};
 pub(super) use word::Invitation;
@@ -66,8 +67,13 @@ impl Invitation {
         };
         // The member list has the addresses that work, whatever names mean on this machine.
         let members = cache::read(&file.data_dir).unwrap_or_default();
+        let is_unlisted = |own: &Machine| !own.witness && members.iter().all(|it| it.id != own.id);
+        let mut servers = if file.own().is_some_and(is_unlisted) {
+            address::stand_ins(file)?
+        } else {
+            Vec::new()
+        };
         let members = members.into_iter().filter(|it| !it.witness).map(|it| it.address);
-        let mut servers = Vec::new();
         for text in members.chain(file.contacts()) {
             match listen_address(&text) {
                 Ok(found) if servers.contains(&found) || misleads(&text, found).is_some() => {}

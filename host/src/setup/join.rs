@@ -232,12 +232,12 @@ fn choose_address(
     let namesakes =
         members.iter().filter(|it| it.name == name && arguments.machine.listen.is_none());
     let earlier = namesakes.flat_map(|it| it.typed.iter().chain([&it.address]));
+    let other = client.session().servers().first().map(|server| server.address);
     if let Some(bound) =
-        earlier.filter(|it| wanted.is(it)).find_map(|it| address::bind(it, None).ok())
+        earlier.filter(|it| wanted.is(it)).find_map(|it| address::bind(it, None, other).ok())
     {
         return Ok(bound);
     }
-    let other = client.session().servers().first().map(|server| server.address);
     let other = other.ok_or_else(|| io::Error::other("the invitation names no server"))?;
     let bound = arguments.machine.bind(Some(other))?;
     let kind = |it: SocketAddr| (it.is_ipv4(), it.ip().is_loopback());

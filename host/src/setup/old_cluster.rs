@@ -60,6 +60,14 @@ impl<'a> OldCluster<'a> {
         self.running.iter().filter(|(_, it)| it.role != RoleName::Blank)
     }
 
+    /// The other machines, except those that answer as blank: they join by themselves.
+    pub fn others_with_data(&self) -> Vec<Machine> {
+        let is_blank = |machine: &Machine| {
+            self.running.iter().any(|(it, status)| it == machine && status.role == RoleName::Blank)
+        };
+        self.others.iter().filter(|it| !is_blank(it)).cloned().collect()
+    }
+
     pub fn own_status(&self) -> Option<&Status> {
         self.running.iter().find(|(it, _)| Some(it) == self.file.own()).map(|(_, status)| status)
     }

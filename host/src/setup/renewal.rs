@@ -17,7 +17,7 @@ use super::unit::Paused;
 use super::{MachineArguments, address, init, lineage, unit};
 use crate::settings::config_file::{ConfigFile, Machine};
 use crate::settings::key;
-use crate::settings::machines::Registry;
+use crate::settings::machines::{Registry, with_host_name};
 use crate::system::files;
 use crate::text::print::complain;
 use crate::text::progress::Meter;
@@ -97,7 +97,7 @@ impl Restoration<'_> {
             register(file, staged, address::bind_own(file, own)?, own, keys.as_ref())
         })?;
         paused.keep();
-        Ok(old.others)
+        Ok(old.others_with_data())
     }
 
     /// Replaces the data by the backup. Whatever may fail comes before the old data moves.
@@ -138,7 +138,7 @@ impl Restoration<'_> {
         site.check_unused()?;
         let (name, data_dir) = (self.machine.name()?, site.data_dir(self.machine)?);
         self.check_data(&data_dir)?;
-        let bound = self.machine.bind(None)?;
+        let bound = self.bind(&name)?;
         let (known, address) = (&self.registry.machines, bound.address);
         // Witnesses and clients cannot lead. Without names, any sender may be a server.
         let is_at = |it: &Machine, from| any_address(&it.address).is_ok_and(|at| at == from);
@@ -174,6 +174,22 @@ impl Restoration<'_> {
             own.address
         ));
         Ok((draft.file, others))
+    }
+
+    /// Binds the host name that the backup has for this machine, unless another address is asked for.
+    fn bind(&self, name: &str) -> io::Result<address::Bound> {
+        let known = self.registry.machines.iter().find(|it| it.name == name);
+        let typed = known.and_then(|it| with_host_name(&it.address));
+        if let Some(typed) = typed.filter(|_| self.machine.address.is_none()) {
+            match address::bind(&typed, None, None) {
+                Ok(bound) => return Ok(bound),
+                Err(_) => complain(format_args!(
+                    "warning: the backup knows {name} as {typed}, which cannot be bound here, so this \
+                     machine uses its IP address"
+                )),
+            }
+        }
+        self.machine.bind(None)
     }
 
     fn check_data(&self, directory: &Path) -> io::Result<()> {

@@ -1,5 +1,6 @@
 //! Addresses that a node finds out, and names that are unknown for now.
 
+use crate::kit::machine::{Machine, succeeded};
 use crate::kit::{
     Cluster, Folder, NotifySocket, Process, Scratch, eventually, free_ports, run, run_in,
 };
@@ -113,4 +114,71 @@ fn two_names_that_mean_one_address_stop_no_node() {
     node.expect_error(&format!("the names of nodes 2 and 3 both mean 127.0.0.1:{other} now"));
     node.expect_error("waiting for 2");
     assert!(node.is_running());
+}
+
+#[test]
+fn a_service_names_the_name_that_means_no_address_of_its_machine() {
+    // It is looked up as a name, and means 192.0.2.77.
+    let service = Process::start(&["node", "--no-console", "--id=1", "--listen=192.0.589:7000"]);
+    service.expect_error("192.0.589:7000: port 7000 of 192.0.2.77: ");
+    service.expect_error("pass it to --advertise, with --listen :7000");
+}
+
+#[test]
+fn a_name_that_debian_maps_to_a_loopback_address_is_kept() {
+    let mut a = Machine::new("a");
+    // These are looked up as names, and mean 127.0.0.1 and 127.0.1.1.
+    let real = a.address.clone();
+    a.address = real.replace("127.0.0.1", "127.1");
+    assert!(a.set_up(&["init"], "").errors.contains("correct /etc/hosts"));
+    a.address = real.replace("127.0.0.1", "127.0.257");
+    let invitation = succeeded(a.set_up(&["init", "--listen", &real], ""));
+    assert!(a.read("coracle.toml").contains(&a.address));
+    a.start();
+    let b = Machine::joined("b", &invitation, &[]);
+    assert!(b.done(&["member", "list"]).contains(&format!("1 voter {real} (a)")));
+}
+
+#[test]
+fn an_address_behind_nat_is_written_once_and_advertised() {
+    let a = Machine::new("a");
+    let check = |own: &str, options: &str| {
+        let machines = format!("[machines]\na = {{ id = 1, address = '{own}' }}");
+        a.folder.write(
+            "coracle.toml",
+            &format!("version = 1\nname = 'a'\n[node]\n{options}\n{machines}"),
+        );
+        a.run(&["config", "check"], "")
+    };
+    let forwarded = check("192.0.2.1:19000", "listen = ':9000'");
+    assert!(forwarded.output.contains("--advertise=192.0.2.1:19000"), "{forwarded:?}");
+    assert!(!forwarded.errors.contains("advertise"), "{forwarded:?}");
+    // As in 0.1.1.
+    assert!(!check("127.0.0.1:19000", "listen = ':9000'").output.contains("--advertise"));
+    let twice = check("192.0.2.2:19000", "listen = ':9000'\nadvertise = '192.0.2.1:19000'");
+    assert!(
+        twice.errors.contains("tells the others 192.0.2.1:19000, not its address"),
+        "{twice:?}"
+    );
+}
+
+#[cfg(feature = "http")]
+#[test]
+fn a_listener_that_others_cannot_reach_is_reported() {
+    let mut a = Machine::new("a");
+    succeeded(a.set_up(&["init"], ""));
+    let text = a.read("coracle.toml").replace("[node]\n", "[node]\nhttp = '192.0.2.77:8080'\n");
+    a.folder.write("coracle.toml", &text);
+    let missing = "`http` cannot be served at 192.0.2.77:8080: this machine does not have";
+    assert!(a.run(&["config", "check"], "").errors.contains(missing));
+    let manager = NotifySocket::bind(&a.folder);
+    let file = a.path("coracle.toml");
+    let environment = [("CORACLE_CONFIG", &*file), ("NOTIFY_SOCKET", &*manager.path)];
+    a.node = Some(Process::start_in(&["node"], &environment));
+    manager.skip_to("READY=1\nSTATUS=the node runs, without --http: ");
+    assert!(eventually(|| a.run(&["health"], "").output.contains(missing)));
+
+    // It is looked up as a name, and means 127.0.1.1.
+    a.folder.write("coracle.toml", &a.read("coracle.toml").replace("192.0.2.77", "127.0.257"));
+    assert!(a.run(&["config", "check"], "").errors.contains("`http` serves only this machine"));
 }

@@ -15,6 +15,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tonic::{Code, Status};
 
 use super::endpoint::Endpoint;
+use super::tls::explain;
 use crate::grpc;
 
 pub struct Channel {
@@ -51,9 +52,8 @@ impl Channel {
             let sender = match tls {
                 Some(tls) => {
                     let name = ServerName::try_from(endpoint.host().to_owned()).map_err(text)?;
-                    let stream = tls.connect(name, stream).await.map_err(|error| {
-                        format!("TLS failed: {error}; check the address, --cacert and --cert")
-                    })?;
+                    let stream =
+                        tls.connect(name, stream).await.map_err(|error| explain(&error))?;
                     handshake(stream).await
                 }
                 None => handshake(stream).await,

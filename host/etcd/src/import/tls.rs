@@ -1,15 +1,23 @@
 //! The client's side of TLS.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, io};
 
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
+use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
-use tokio_rustls::rustls::{self, ClientConfig, InconsistentKeys, RootCertStore};
+use tokio_rustls::rustls::{
+    self, AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct,
+    InconsistentKeys, RootCertStore, SignatureScheme,
+};
 
 /// The PEM files for a connection to etcd.
 pub struct Tls {
@@ -24,14 +32,18 @@ impl Tls {
     pub(super) fn connector(&self) -> Result<TlsConnector, String> {
         #[expect(deprecated, reason = "what replaces it builds for fewer machines")]
         let provider = Arc::new(ring::default_provider());
-        let mut roots = RootCertStore::empty();
-        for certificate in certificates(&self.authorities)? {
-            roots.add(certificate).map_err(|error| named(&self.authorities, error))?;
+        let (trusted, mut roots) = (certificates(&self.authorities)?, RootCertStore::empty());
+        for certificate in &trusted {
+            roots.add(certificate.clone()).map_err(|error| named(&self.authorities, error))?;
         }
+        let usual =
+            WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
+        let usual = usual.build().map_err(|error| named(&self.authorities, error))?;
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
-            .with_root_certificates(roots);
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(Verifier { usual, trusted }));
         let mut config = match &self.identity {
             Some((chain, key)) => {
                 builder.with_client_cert_resolver(Arc::new(identity(chain, key, &provider)?))
@@ -41,6 +53,82 @@ impl Tls {
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Arc::new(config).into())
     }
+}
+
+/// Also accepts a certificate that is itself among the trusted ones, as etcdctl does.
+#[derive(Debug)]
+struct Verifier {
+    usual: Arc<WebPkiServerVerifier>,
+    trusted: Vec<CertificateDer<'static>>,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        match self.usual.verify_server_cert(own, chain, name, ocsp, now) {
+            Err(rustls::Error::InvalidCertificate(why))
+                if lacks_only_an_issuer(&why) && self.trusted.iter().any(|it| it == own) =>
+            {
+                verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
+                Ok(ServerCertVerified::assertion())
+            }
+            verdict => verdict,
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.usual.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.usual.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.usual.supported_verify_schemes()
+    }
+}
+
+/// Whether a certificate is its own authority, or has an unknown one. Its dates are checked before either.
+fn lacks_only_an_issuer(why: &CertificateError) -> bool {
+    match why {
+        CertificateError::UnknownIssuer => true,
+        // rustls has no variant for this error.
+        CertificateError::Other(other) => format!("{:?}", other.0) == "CaUsedAsEndEntity",
+        _ => false,
+    }
+}
+
+/// Describes a failed handshake, with its likely cause.
+pub(super) fn explain(error: &io::Error) -> String {
+    let hint = match error.get_ref().and_then(|it| it.downcast_ref::<rustls::Error>()) {
+        Some(rustls::Error::AlertReceived(AlertDescription::HandshakeFailure)) => {
+            "unless etcd wants another --cert, its key is probably of a kind that is not supported, such as \
+             the P-521 of --auto-tls. Add http://127.0.0.1:PORT to its --listen-client-urls for now, and \
+             import from there"
+        }
+        Some(rustls::Error::InvalidCertificate(why)) if lacks_only_an_issuer(why) => {
+            "--cacert must have etcd's certificate, or the authority that signed it"
+        }
+        _ => "check the address, --cacert and --cert",
+    };
+    format!("TLS failed: {error}; {hint}")
 }
 
 fn identity(

@@ -14,7 +14,7 @@ use toml::Value;
 
 use super::ConfigFile;
 use crate::cli::Cli;
-use crate::settings::machines::fits;
+use crate::settings::reach::advertises;
 use crate::settings::toml_file::unknown_key;
 
 /// A key of `[node]`.
@@ -171,7 +171,7 @@ pub fn node_words(
     default("no-console", "");
     default("data-dir", &format!("={}", file.data_dir.display()));
     default("listen", &format!("={}", own.address));
-    if value("listen").is_some_and(|listen| fits(&own.address, &listen)) {
+    if value("listen").is_some_and(|listen| advertises(file, own, &listen)) {
         default("advertise", &format!("={}", own.address));
     }
     if own.witness {

@@ -23,7 +23,7 @@ use crate::setup::invitation::Invitation;
 use crate::setup::old_cluster::OldCluster;
 use crate::setup::site::{self, Site};
 use crate::setup::unit::Paused;
-use crate::setup::{differs, lineage};
+use crate::setup::{address, differs, lineage};
 use crate::system::files::{self, Owner, named};
 use crate::text::print::complain;
 
@@ -179,10 +179,15 @@ impl Repeat<'_> {
         }
     }
 
+    /// The addresses under which the others may know this machine.
+    fn own_addresses(&self) -> io::Result<Vec<SocketAddr>> {
+        Ok([address::stand_ins(self.file)?, vec![any_address(&self.own.address)?]].concat())
+    }
+
     /// The invitation's servers, without this machine.
     fn servers(&self) -> io::Result<Vec<SocketAddr>> {
-        let own = any_address(&self.own.address)?;
-        Ok(self.invitation.servers.iter().copied().filter(|server| *server != own).collect())
+        let own = self.own_addresses()?;
+        Ok(self.invitation.servers.iter().copied().filter(|it| !own.contains(it)).collect())
     }
 
     /// Takes the invitation's key if members of this machine's own cluster answer to it.
@@ -301,7 +306,7 @@ impl Repeat<'_> {
     fn identity_in(&self, Inviter { registry, members, .. }: &Inviter) -> io::Result<Machine> {
         let own = self.own;
         if let Some(Machine { id, address, .. }) = members.iter().find(|it| it.name == own.name)
-            && (*id != own.id || any_address(address)? != any_address(&own.address)?)
+            && (*id != own.id || !self.own_addresses()?.contains(&any_address(address)?))
         {
             return Err(io::Error::other(format!(
                 "that cluster has another machine named {0}, at {address}; nothing was changed. If it \

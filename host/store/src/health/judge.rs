@@ -254,6 +254,10 @@ impl Observed {
                 let remedy = "run `coracle invite` on a machine with the current key, and `coracle join` on \
                               those without it";
                 warn("member_down", " is running, but sends with another key", remedy)
+            } else if listed.part == Part::Recruit {
+                let remedy = "start it. If it runs, it cannot be reached at that address: open the firewall or, \
+                              as behind NAT, set it up anew with `coracle join --replace` and the right --address";
+                warn("member_down", " does not answer", remedy)
             } else {
                 let remedy = "start it, with the cluster's key if there is one, or replace it: see `coracle join --help`";
                 warn("member_down", " does not answer", remedy)

@@ -54,6 +54,7 @@ impl fmt::Display for Member {
             write!(f, ", {}", self.part)?;
         }
         match self.behind {
+            Some(SKIPPED..) => f.write_str(", waits for a snapshot"),
             Some(behind @ LAGGING..) => write!(f, ", {behind} entries behind"),
             Some(_) | None => Ok(()),
         }
@@ -83,3 +84,5 @@ fn printable(text: &str) -> String {
 
 /// Under load a healthy follower lacks a few entries.
 const LAGGING: u64 = 100;
+/// A restore skips at least this many indexes, which are no entries.
+const SKIPPED: u64 = 1 << 40;
