@@ -11,8 +11,8 @@ use std::time::Duration;
 use clap::Args;
 use coracle::{Change, NodeId};
 use coracle_machines::store::Capacity;
-use coracle_server::address::{address_like, any_address, server};
-use coracle_server::{Keyring, Session};
+use coracle_server::address::{address_like, any_address, encode, place, server};
+use coracle_server::{Keyring, MemberList, Session};
 use coracle_store::{Client, StoreError, Usage};
 
 use super::address::{self, Bound};
@@ -171,8 +171,11 @@ fn survey(client: &mut Client) -> io::Result<(Registry, Vec<Machine>)> {
     };
     let registry = Registry::read(client).map_err(|error| fail(error.to_string()))?;
     // A restored node lists its address only after it has run for a moment.
-    for _ in 0..ADDRESS_ATTEMPTS {
-        let listing = client.session().listing(PROBE).map_err(|failure| fail(failure.why()))?;
+    for attempt in 0..ADDRESS_ATTEMPTS {
+        let mut listing = client.session().listing(PROBE).map_err(|failure| fail(failure.why()))?;
+        if attempt >= USUAL_ADDRESS_ATTEMPTS {
+            locate(&mut listing.list, client.session());
+        }
         let members = registry.members(&listing.list);
         if members.iter().any(|member| !member.witness) {
             return Ok((registry, members));
@@ -180,6 +183,19 @@ fn survey(client: &mut Client) -> io::Result<(Registry, Vec<Machine>)> {
         client.session().sleep(PROBE / 10);
     }
     Err(io::Error::other("the cluster lists no server's address yet: try again"))
+}
+
+/// Gives a lone server without an address the one at which it answers. If its name means a loopback address
+/// there, it learns its own only from a second member.
+fn locate(list: &mut MemberList, session: &Session) {
+    if let [only] = &mut list.members[..]
+        && place(&only.address).is_none()
+    {
+        let told = session.statuses_at(session.servers().iter().map(|it| it.address), PROBE);
+        if let Some((at, _)) = told.iter().find(|(_, status)| status.member == only.member) {
+            only.address = encode(*at);
+        }
+    }
 }
 
 /// A machine that the cluster expects.
@@ -308,6 +324,8 @@ fn check_gone(
 /// How long a node that runs may take to answer.
 const PROBE: Duration = Duration::from_secs(2);
 const ADDRESS_ATTEMPTS: usize = 150;
+/// A node that knows its address has listed it by then.
+const USUAL_ADDRESS_ATTEMPTS: usize = 25;
 /// Each failed attempt means that another machine has registered.
 const MAX_ATTEMPTS: usize = coracle_server::limits::MAX_NODES;
 
