@@ -42,9 +42,10 @@ use crate::os::sync::mpsc::{
     Receiver, RecvTimeoutError, SyncSender, TryRecvError, channel, sync_channel,
 };
 use crate::os::{self, Instant, IsTerminal, Steps, UdpSocket, bind, thread};
+use crate::settings::config_file::reach;
 use crate::settings::machines::with_host_name;
 use crate::settings::state_machine::machine;
-use crate::settings::{key, memory, reach};
+use crate::settings::{key, memory};
 use crate::system::lines::{Line, in_utf8, read_line};
 #[cfg(target_os = "linux")]
 use crate::system::notify::Notifier;

@@ -11,10 +11,10 @@ use coracle_store::Client;
 use coracle_store::health::{Health, Problem, Severity};
 
 use crate::os;
-use crate::settings::config_file::{adopted, adopted_names};
+use crate::settings::config_file::{adopted, adopted_names, reach};
+use crate::settings::key;
 use crate::settings::machines::{Machine, Registry};
 use crate::settings::servers::{ServersArguments, limit};
-use crate::settings::{key, reach};
 use crate::text::print::{complain, delivered, print};
 use crate::text::timing::Span;
 

@@ -2,6 +2,7 @@
 
 pub mod options;
 mod parse;
+pub mod reach;
 #[cfg(test)]
 mod tests;
 

@@ -6,9 +6,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use coracle_server::address::{listen_address, normalize};
 
 use crate::os::{self, IsTerminal, UdpSocket};
+use crate::settings::config_file::reach::{is_forwarded, misleads};
 use crate::settings::config_file::{ConfigFile, Machine};
 use crate::settings::machines::{fits, with_host_name};
-use crate::settings::reach::{is_forwarded, misleads};
 use crate::text::print::complain;
 
 /// The value of `--address` or `--listen`, of which either part may be missing.

@@ -11,9 +11,9 @@ use coracle_server::address::listen_address;
 
 use crate::cli::{Action, Cli};
 use crate::settings::config_file::options::node_words;
-use crate::settings::config_file::{self, ConfigFile, Machine};
+use crate::settings::config_file::{self, ConfigFile, Machine, reach};
+use crate::settings::key;
 use crate::settings::machines::cache;
-use crate::settings::{key, reach};
 use crate::system::files;
 use crate::text::print::{complain, failed, give};
 

@@ -13,10 +13,10 @@ use rustix::termios::{self, LocalModes, OptionalActions, Termios};
 
 use super::{address, lineage};
 use crate::os::{self, IsTerminal};
+use crate::settings::config_file::reach::misleads;
 use crate::settings::config_file::{self, ConfigFile, Machine};
 use crate::settings::key;
 use crate::settings::machines::{Registry, cache};
-use crate::settings::reach::misleads;
 use crate::system::files;
 use crate::text::print::{complain, print};
 pub(super) use word::Invitation;

@@ -13,8 +13,8 @@ use clap::{Arg, ArgAction, ArgMatches, Command, CommandFactory as _};
 use toml::Value;
 
 use super::ConfigFile;
+use super::reach::advertises;
 use crate::cli::Cli;
-use crate::settings::reach::advertises;
 use crate::settings::toml_file::unknown_key;
 
 /// A key of `[node]`.

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 
 use coracle_server::address::{listen_address, normalize};
 
+use super::{ConfigFile, Machine};
 use crate::os::UdpSocket;
-use crate::settings::config_file::{ConfigFile, Machine};
 use crate::settings::machines::{cache, fits};
 
 /// Explains if a host name means a loopback address here, as Debian's 127.0.1.1 does.
