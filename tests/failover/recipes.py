@@ -139,7 +139,8 @@ def router(it: Office) -> None:
     holder = it.holder("database")
     for step, seconds in (("a change of the MAC address", 3), ("a wrong entry", 45)):
         until(lambda: it.has_address(holder, "10.0.0.101"), "address")
-        it.switch.ip("neighbour", "replace", "10.0.0.101", "dev", "switch", "lladdr", "02:00:00:00:00:01", "nud", "stale")
+        wrong = ("lladdr", "02:00:00:00:00:01", "nud", "stale")
+        it.switch.ip("neighbour", "replace", "10.0.0.101", "dev", "switch", *wrong)
         if seconds == 3:
             holder.ip("link", "set", "eth0", "address", "02:00:00:00:00:02")
         until(lambda: "00:02 " in shown("neighbour", "show", "10.0.0.101"), f"announcement after {step}", seconds, 0.1)
@@ -151,7 +152,8 @@ def floating_address(it: Office) -> None:
     first, second = it.servers
     # The provider's API is a file on each machine. A call hangs while /run/hangs exists.
     for server in it.servers:
-        server.write("/usr/local/bin/claim-address", "#!/bin/sh\ntest ! -e /run/hangs || busybox sleep 7004\necho >>/run/calls\n")
+        script = "#!/bin/sh\ntest ! -e /run/hangs || busybox sleep 7004\necho >>/run/calls\n"
+        server.write("/usr/local/bin/claim-address", script)
         done(server, "chmod", "+x", "/usr/local/bin/claim-address")
     add(it, "floating", "--unit", "floating")
     gather(it, first, "floating")
