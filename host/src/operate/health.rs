@@ -46,7 +46,7 @@ pub fn run(arguments: &HealthArguments) -> ExitCode {
     }
     // A node's status does not tell of its listeners, so only this machine's can be checked.
     for text in adopted().into_iter().flat_map(reach::missing_listeners) {
-        let remedy = "bring that address up, or correct it under [node] and restart the node";
+        let remedy = "bring that address or name up; only if it is wrong, correct it under [node] and restart the node";
         overview.cluster.add_problem(Problem::new(Severity::Warning, "no_listener", text, remedy));
     }
     arguments.report(&overview)

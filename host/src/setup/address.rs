@@ -62,6 +62,11 @@ pub fn parse(text: &str) -> Result<Wanted, String> {
 }
 
 impl Wanted {
+    /// Whether a host was given.
+    pub const fn has_host(&self) -> bool {
+        self.host.is_some()
+    }
+
     /// Whether this `HOST:PORT` has the parts that were given.
     pub fn is(&self, address: &str) -> bool {
         let (host, port) = address.rsplit_once(':').unwrap_or_default();
@@ -94,12 +99,12 @@ impl Wanted {
         if let Some(listen) = listen {
             return forwarded(listen);
         }
-        let (is_routed, is_private) = (server.is_some_and(is_remote), is_private(address.ip()));
+        let is_routed = server.is_some_and(is_remote);
         match bind(&text, None, server) {
             Err(error)
                 if error.kind() == ErrorKind::AddrNotAvailable
                     && is_routed
-                    && !is_private
+                    && !is_private(address.ip())
                     && is_remote(address) =>
             {
                 complain(format_args!(
@@ -110,11 +115,11 @@ impl Wanted {
                 ));
                 forwarded(&Self::default())
             }
-            Ok(bound) if is_routed && is_private => {
+            Ok(bound) if is_routed && is_private(bound.address.ip()) => {
                 complain(format_args!(
                     "The servers are in another network, and must reach this machine at its private address \
                      {}. Behind NAT, it needs its public IP address as --address.",
-                    address.ip()
+                    bound.address.ip()
                 ));
                 Ok(bound)
             }
@@ -176,7 +181,7 @@ fn real_address(
 }
 
 /// Whether this is a name that Debian maps to a loopback address here.
-fn is_own_name(text: &str) -> bool {
+pub fn is_own_name(text: &str) -> bool {
     listen_address(text).is_ok_and(|it| it.ip() == OWN_NAME && misleads(text, it).is_some())
 }
 

@@ -191,7 +191,7 @@ fn unadvertised(file: &ConfigFile) -> Option<String> {
             )
         });
     }
-    let listen = file.option("listen")?;
+    let listen = file.option("listen").filter(|_| !super::address::is_own_name(address))?;
     (!reach::advertises(file, own, listen) && !is_same(listen)).then(|| {
         format!(
             "the node listens on {listen}, and does not tell the others its address {address}. If a router \

@@ -248,6 +248,8 @@ fn choose_address(
     let namesakes =
         members.iter().filter(|it| it.name == name && arguments.machine.listen.is_none());
     let earlier = namesakes.flat_map(|it| it.typed.iter().chain([&it.address]));
+    // Debian's own name needs all interfaces, and the machine may have listened on only one.
+    let earlier = earlier.filter(|it| wanted.has_host() || !address::is_own_name(it));
     let other = client.session().servers().first().map(|server| server.address);
     if let Some(bound) =
         earlier.filter(|it| wanted.is(it)).find_map(|it| address::bind(it, None, other).ok())

@@ -42,7 +42,7 @@ pub fn advertises(file: &ConfigFile, own: &Machine, listen: &str) -> bool {
         let members = cache::read(&file.data_dir).unwrap_or_default();
         let listed = members.iter().find(|it| it.id == own.id);
         let listed = listed.and_then(|it| it.address.parse::<SocketAddr>().ok());
-        listed.is_some_and(|at| Some(at.port()) == wildcard_port(listen) && !is_absent(at))
+        listed.is_some_and(|at| Some(at.port()) == wildcard_port(listen))
     };
     fits(&own.address, listen) || is_forwarded(&own.address, listen) && !is_listed_here()
 }
