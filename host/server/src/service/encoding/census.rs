@@ -35,6 +35,8 @@ pub struct Place {
     /// What the reader's type is here.
     pub is_tuple: bool,
     pub is_bytes: bool,
+    /// Whether `RETIRED_FIELDS` has this place, although the reader keeps some of its values.
+    pub is_retired: bool,
     pub written: Tally,
     pub kept: Tally,
 }

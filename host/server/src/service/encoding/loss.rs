@@ -150,11 +150,15 @@ impl Differences {
             self.compare(census, parts, other.and_then(|it| it.parts), is_whole);
         }
         for (name, &child) in place.fields.iter().chain(&place.variants) {
-            let Place { written, is_variant, parent, .. } = census.places[child];
+            let Place { written, is_variant, is_retired, parent, .. } = census.places[child];
             let same =
                 other.and_then(|it| if is_variant { &it.variants } else { &it.fields }.get(name));
             let kept = same.map_or(Tally::default(), |it| census.places[*it].kept);
             if written.count == 0 || parent != id {
+                continue;
+            }
+            if written.count > kept.count && is_retired {
+                // Some variants have dropped it, and the counts cannot tell their values apart.
                 continue;
             }
             if written.count > kept.count {
@@ -177,8 +181,9 @@ impl Differences {
                 }
                 Some(other) if is_whole && written.count > kept.count => {
                     let times = written.count - kept.count;
-                    let mut siblings = other.fields.values().map(|it| &census.places[*it]);
-                    if !siblings.any(|it| it.kept.count == it.written.count + times) {
+                    let siblings = other.fields.values().map(|it| &census.places[*it]);
+                    let gains = siblings.map(|it| it.kept.count.saturating_sub(it.written.count));
+                    if gains.clone().sum::<u64>() != times && !gains.clone().any(|it| it == times) {
                         self.gaps.insert(child, Gap::Times(times));
                     }
                     self.compare(census, child, same.copied(), false);
@@ -243,15 +248,29 @@ const fn is_alike(written: &Tally, kept: &Tally) -> bool {
 
 /// Whether a list has become a shorter map or the reverse, with all its elements further inside.
 fn is_regrouped(census: &Census, id: Id, counterpart: Id) -> bool {
-    fn holds(census: &Census, id: Id, elements: u64) -> bool {
+    fn holds(census: &Census, id: Id, elements: u64, names: &[&str]) -> bool {
         let place = &census.places[id];
-        place.kept.elements == elements && !place.is_tuple
-            || census.children(id).any(|it| holds(census, it, elements))
+        let kept = names_of_parts(census, id, |it| it.kept.count);
+        let are_alike =
+            kept.iter().any(|it| names.contains(it)) || kept.is_empty() && names.is_empty();
+        place.kept.elements == elements && !place.is_tuple && are_alike
+            || census.children(id).any(|it| holds(census, it, elements, names))
     }
     let (written, kept) = (census.places[id].written, census.places[counterpart].kept);
     written.elements > kept.elements
         && (written.entries > 0) != (kept.entries > 0)
-        && holds(census, counterpart, written.elements)
+        && holds(
+            census,
+            counterpart,
+            written.elements,
+            &names_of_parts(census, id, |it| it.written.count),
+        )
+}
+
+/// The fields that occur in the parts of a collection, by this count.
+fn names_of_parts(census: &Census, id: Id, count: fn(&Place) -> u64) -> Vec<&str> {
+    let fields = census.places[id].parts.iter().flat_map(|parts| &census.places[*parts].fields);
+    fields.filter(|(_, it)| count(&census.places[**it]) > 0).map(|(name, _)| &**name).collect()
 }
 
 /// Whether the reader has anything but empty collections at a place.

@@ -178,13 +178,15 @@ impl<'a> Walk<'a> {
             self.skip()?;
             let range = at..self.at();
             self.path.push(name);
-            let is_excused = is_default || self.is_placed();
+            let is_placed = self.is_placed();
+            let is_excused = is_default || is_placed;
             if is_excused && !self.is_kept(id, name) || self.is_bare(id, name) {
                 self.skip()?;
                 self.path.pop();
                 continue;
             }
             let field = self.name(id, Step::Field(name), is_noted)?;
+            self.census.places[field].is_retired |= is_placed && field != id;
             self.value(field)?;
             self.path.pop();
             match self.samples.get_mut(&field) {
@@ -217,7 +219,8 @@ impl<'a> Walk<'a> {
                 all_names = all_names.wrapping_add(hash);
             }
         }
-        self.context.push(mix(mix(id as u64, length as u64), 1));
+        // The size of a map of data says nothing about its kind.
+        self.context.extend((all_names != 0).then(|| mix(mix(id as u64, length as u64), 1)));
         Ok(all_names)
     }
 

@@ -159,3 +159,43 @@ fn a_state_that_does_not_decode_says_where() {
     let narrow = restore_as::<Holding<Limit<u8>>>(&Holding { at: Limit { max: 300 } });
     assert!(narrow.unwrap_err().ends_with("near `state.at.max`"));
 }
+
+#[test]
+fn a_field_may_be_retired_in_one_tagged_variant() {
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(tag = "t")]
+    enum Before {
+        A { tags: Vec<u8> },
+        B { tags: Vec<u8> },
+    }
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(tag = "t")]
+    enum After {
+        A { tags: Vec<u8> },
+        B {},
+    }
+    let at = vec![Before::A { tags: vec![1] }, Before::B { tags: vec![2] }];
+    let bytes = encode_state(&Holding { at }, WRITER).unwrap().bytes;
+    assert!(understand::<Holding<Vec<After>>>(&bytes, &[]).is_err());
+    assert!(understand::<Holding<Vec<After>>>(&bytes, &["state.at.tags"]).is_ok());
+}
+
+#[test]
+fn an_inner_list_of_the_right_length_does_not_hide_a_lost_element() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Job {
+        id: u8,
+        tags: Vec<String>,
+    }
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(from = "Vec<Job>")]
+    struct ById(BTreeMap<u8, Job>);
+    impl From<Vec<Job>> for ById {
+        fn from(jobs: Vec<Job>) -> Self {
+            Self(jobs.into_iter().map(|job| (job.id, job)).collect())
+        }
+    }
+    let at = Vec::from([0, 2].map(|tags| Job { id: 1, tags: vec!["x".to_owned(); tags] }));
+    let lost = read_as::<Holding<ById>>(&Holding { at });
+    assert_eq!(lost.unwrap_err(), "`state.at` would lose elements");
+}
