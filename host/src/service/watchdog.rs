@@ -42,7 +42,19 @@ struct Owner {
     /// It is closed before the lock is released.
     device: Device,
     fed: Option<Feed>,
-    _lock: File,
+    _lock: LockFile,
+}
+
+/// A file that is unlocked when it is dropped. Closing it is not enough while a child that is being
+/// spawned has a copy.
+struct LockFile(File);
+
+impl Drop for LockFile {
+    fn drop(&mut self) {
+        if let Err(why) = self.0.unlock() {
+            log::warn!("a lock of the watchdog is released late: {why}");
+        }
+    }
 }
 
 /// A [`Grant`] in a file.
@@ -119,7 +131,7 @@ impl Watchdog {
     pub fn close(mut self) -> io::Result<()> {
         // Otherwise two agents that exit together could each leave the device to the other.
         let leaving = self.open("leaving")?;
-        leaving.lock()?;
+        leaving.0.lock()?;
         site::delete(&self.file)?;
         self.become_owner()?;
         let Some(mut owner) = self.owner.take() else { return Ok(()) };
@@ -176,7 +188,7 @@ impl Watchdog {
             return Ok(());
         }
         let lock = self.open("owner")?;
-        match lock.try_lock() {
+        match lock.0.try_lock() {
             Ok(()) => {
                 let device = Device::new(self.path.clone());
                 self.owner = Some(Owner { device, fed: None, _lock: lock });
@@ -201,10 +213,10 @@ impl Watchdog {
         Ok(permits)
     }
 
-    fn open(&self, name: &str) -> io::Result<File> {
+    fn open(&self, name: &str) -> io::Result<LockFile> {
         let path = self.folder.join(name);
         let file = File::options().append(true).create(true).mode(0o600).open(&path);
-        file.map_err(|error| about(&path, &error))
+        file.map(LockFile).map_err(|error| about(&path, &error))
     }
 
     fn error(&self, why: &str) -> Error {
