@@ -133,6 +133,7 @@ impl Watchdog {
         let leaving = self.open("leaving")?;
         leaving.0.lock()?;
         site::delete(&self.file)?;
+        self.own = None;
         self.become_owner()?;
         let Some(mut owner) = self.owner.take() else { return Ok(()) };
         let armed = read::<Feed>(&self.folder.join(FED))?.filter(|fed| !fed.permits.is_empty());
