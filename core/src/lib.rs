@@ -349,13 +349,14 @@ pub use self::{
     polling::*, state_machine::*,
 };
 
-/// Parts of the wire format, so that no other crate needs to know its bytes.
+/// Parts of the wire format and of the protocol, so that no other crate needs to repeat them.
 #[doc(hidden)] // For `coracle-server` and the program.
 pub mod internal {
     pub use crate::configuration::encode_configuration;
     #[cfg(feature = "envelope")]
     pub use crate::envelope::challenger;
     pub use crate::node::CommandContent;
+    pub use crate::raft::Membership;
     #[cfg(feature = "alloc")]
     pub use crate::status::{Outsiders, RefusedCertificates};
 }

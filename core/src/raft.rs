@@ -32,6 +32,7 @@ mod read;
 mod change;
 mod membership;
 mod replace;
+mod standing;
 
 // Snapshots (section 7).
 mod chunks;
@@ -85,6 +86,7 @@ pub use read::{ReadError, ReadId};
 pub use receive::{ClientRequest, Dropped, Received};
 pub use recover::{RecoverError, Saved};
 pub use setup::Setup;
+pub use standing::Membership;
 
 pub(crate) use election::Granted;
 pub(crate) use image::Retained;
@@ -119,6 +121,7 @@ use persistence::Durability;
 use read::ReadQueue;
 use role::Role;
 use sighting::Sighting;
+use standing::Standing;
 
 /// The Raft protocol for one member, without storage, state machine or clients.
 /// [`Node`](crate::Node) adds those.
@@ -163,14 +166,6 @@ pub struct Raft<M, R, S, const N: usize> {
     fault: Fault,
     /// Whether this node is a witness.
     is_witness: bool,
-    /// Whether we knew the full commit index when we last heard a leader.
-    knows_all: bool,
-    /// Whether this process has been a member at such a time.
-    has_taken_part: bool,
-    /// Whether a leader has challenged this node, and no configuration has listed it since.
-    is_asked_back: bool,
-    /// Whether this process continues an earlier process's incarnation.
-    is_restarted: bool,
     /// Whether a leader re-adds nodes from its initial list that the configuration lacks.
     takes_back: bool,
     /// Whether this node never campaigns.
@@ -210,10 +205,7 @@ pub struct Raft<M, R, S, const N: usize> {
     applied: Index,
     /// Every member holds the log up to here, according to the leader. Never above `commit`.
     everywhere: Index,
-    /// The first surviving configuration that lists this incarnation, or zero.
-    named_at: Index,
-    /// The commit index that leaders have reported to this process, or [`NOT_STATED`].
-    stated: Index,
+    standing: Standing,
     /// The latest term for which we requested pre-votes.
     pre_vote_term: Term,
     reads: ReadQueue,
@@ -285,9 +277,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         MemberId { id: self.options.id, incarnation: self.hard.incarnation }
     }
 }
-
-/// A sentinel above every index.
-const NOT_STATED: Index = Index(u64::MAX);
 
 /// Draws a nonzero random number, since zero means "none".
 #[inline(never)]

@@ -3,8 +3,9 @@
 use super::pending::Work;
 use super::{Node, Platform};
 use crate::admin::{Change, ChangeError, FoundAloneError, TransferError};
-use crate::configuration::Part;
+use crate::configuration::{Address, Member, Part};
 use crate::message::{Admin, AdminAnswer};
+use crate::raft::Membership;
 use crate::status::RoleName;
 use crate::storage::Storage;
 use crate::types::{EntryId, MemberId, NodeId};
@@ -60,6 +61,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// that it cannot get that vote: it halts once all newer logs are lost, and allows a recovery.
     pub fn report_witness(&mut self, witness: MemberId, seen: EntryId) {
         self.raft.report_witness(witness, seen);
+    }
+
+    /// Judges the committed members of a leader that a majority has just confirmed. `address` is
+    /// where they reach this node.
+    #[doc(hidden)] // For `coracle-server`.
+    pub fn confirm_members(&mut self, members: &[Member], address: &Address) -> Membership {
+        self.raft.confirm_members(members, address)
     }
 
     /// Whether the change keeps the voters' ids. Without storage they must stay the initial ones,

@@ -8,9 +8,9 @@
 use heapless::Vec;
 use rand_core::Rng;
 
+use super::Raft;
 use super::invariant::Violation;
 use super::role::Role;
-use super::{NOT_STATED, Raft};
 use crate::admin::{Change, ChangeError};
 use crate::configuration::{
     Address, Configuration, Member, MembersBuffer, Part, smallest_log, sort_members,
@@ -73,64 +73,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     #[must_use]
     pub fn is_changing(&self) -> bool {
         self.quorums.is_joint || self.configuration.index > self.commit
-    }
-
-    /// Whether this incarnation has been removed from the cluster.
-    ///
-    /// A node that is catching up may replay an entry that removed it before a later one that adds
-    /// it again. So this is true only once it holds everything that its leader has reported as
-    /// committed, including an entry of that leader's term; before that, the leader itself may not
-    /// know the latest commit index. A restarted incarnation may still be added if another
-    /// incarnation of its node is a member, or if it has asked to join. It always may if that
-    /// member has this node's address, as after a start from a wrong directory. Empty addresses
-    /// count as equal, since datagrams are then routed by id.
-    #[must_use]
-    pub fn is_removed(&self) -> bool {
-        let is_settled = self.configuration.index <= self.commit && !self.quorums.is_joint;
-        let is_named = self.listing().is_some();
-        let successor =
-            self.configuration.members.iter().find(|it| it.member.id == self.options.id);
-        let may_come_back = self.options.is_joining || successor.is_some();
-        let is_here = |it: &Member| self.is_restarted && it.address == self.options.address;
-        self.named_at > Index::ZERO
-            && is_settled
-            && !is_named
-            && self.knows_all
-            && (self.has_taken_part || !may_come_back)
-            && !successor.is_some_and(is_here)
-    }
-
-    /// Records a commit index that a leader has reported.
-    #[cfg_attr(target_pointer_width = "64", inline)]
-    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
-    pub(super) fn note_stated(&mut self, commit: Index) {
-        if self.stated == NOT_STATED || self.stated < commit {
-            self.stated = commit;
-        }
-        self.knows_all &= self.stated <= self.commit;
-    }
-
-    /// Updates `knows_all` and `has_taken_part` after an append, or after we commit as leader.
-    /// `is_fresh` is false if the append may have been delayed for long.
-    #[inline]
-    pub(super) fn refresh_membership(&mut self, is_fresh: bool) {
-        // Fast path: an established voter is not about to discover that it was removed.
-        if !(self.has_taken_part && self.quorums.has_us()) {
-            self.refresh_membership_slowly(is_fresh);
-        }
-    }
-
-    #[cold]
-    fn refresh_membership_slowly(&mut self, is_fresh: bool) {
-        self.knows_all |=
-            self.stated <= self.commit && self.log.term_at(self.commit) == Some(self.hard.term);
-        let is_settled = self.configuration.index <= self.commit;
-        let named = self.configuration.members.iter().map(|named| named.member);
-        let mut ours = named.filter(|member| member.id == self.options.id);
-        // If two incarnations are listed, either may be about to replace the other.
-        let is_the_one = ours.next() == Some(self.member()) && ours.next().is_none();
-        let is_current = is_fresh && !self.is_asked_back && self.knows_all && is_settled;
-        self.has_taken_part |= is_current && is_the_one;
     }
 
     fn apply_change(

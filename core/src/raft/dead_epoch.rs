@@ -13,7 +13,7 @@ use rand_core::Rng;
 use super::formation::REPEATS;
 use super::link::Owed;
 use super::role::Role;
-use super::{NOT_STATED, Raft, nonzero};
+use super::{Raft, nonzero};
 use crate::configuration::{Member, Part};
 use crate::log::{EntryKind, Memory};
 use crate::message::{HelloReply, Standing};
@@ -300,8 +300,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Whether a follower is receiving a snapshot, or has not reached its leader's commit index since
     /// it started. The usual lag under load does not count.
     fn is_far_behind(&self) -> bool {
-        let lags = self.stated != NOT_STATED && self.stated > self.commit;
-        self.is_receiving_snapshot() || lags && !self.has_taken_part
+        self.is_receiving_snapshot() || self.standing.is_catching_up(self.commit)
     }
 
     /// Whether this node holds data that a client may have seen: a command, or state built from

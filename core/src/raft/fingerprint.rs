@@ -48,9 +48,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         hash.add(u64::from(self.chunks.bits()));
         self.add_time(&mut hash, self.loyal_until);
         hash.add(self.pre_vote_term.0);
-        hash.add(self.stated.0);
-        hash.add(u64::from(self.knows_all) | u64::from(self.is_contradicted) << 1);
-        hash.add(u64::from(self.has_taken_part) | u64::from(self.is_asked_back) << 1);
+        self.standing.fingerprint_words().into_iter().for_each(|word| hash.add(word));
+        hash.add(self.is_contradicted.into());
         hash.add(self.base_configuration.index.0);
         hash.add(self.snapshot.map_or(0, |name| name.last.index.0));
         let saving = self

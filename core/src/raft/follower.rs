@@ -24,7 +24,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         // A lower commit index comes from a delayed append, or from a leader that does not know it
         // yet.
         if append.commit >= self.commit {
-            self.note_stated(append.commit);
+            self.standing.on_stated(append.commit, self.commit);
         }
         match self.log.term_at(append.prev.index) {
             Some(term) if term == append.prev.term => {}
@@ -46,11 +46,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let had = self.verified();
         // After a restart, an append may be a very late one from when we were still a member. Such
         // appends do not arrive with consecutive numbers.
-        let is_fresh = !self.is_restarted
+        let is_fresh = !self.standing.is_restarted()
             || matches!(&self.role, Role::Follower(it) if it.newest > 0 && it.newest + 1 == number);
         let Some(verified) = self.extend(peer, number, append) else { return };
         self.advance_commit(append.commit.min(verified));
-        self.refresh_membership(is_fresh);
+        self.refresh_standing(is_fresh);
         if let Role::Follower(follower) = &mut self.role {
             follower.told = follower.told.max(append.commit);
         }
@@ -149,9 +149,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         count(&mut self.counters.truncations);
         invariant!(self, from > self.commit, Violation::Truncate);
         self.durability.truncated(from);
-        if self.named_at >= from {
-            self.named_at = Index::ZERO;
-        }
+        self.standing.on_truncated(from);
         if self.configuration.index >= from {
             self.adopt_configuration();
         }

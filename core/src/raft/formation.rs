@@ -15,7 +15,7 @@ use super::fate::AppliedTerms;
 use super::link::{Link, Owed};
 use super::membership::Quorums;
 use super::role::{Follower, Role};
-use super::{NOT_STATED, Raft, nonzero};
+use super::{Raft, nonzero, standing};
 use crate::configuration::{Configuration, Member, Members, MembersBuffer, Part, sort_members};
 use crate::log::{Memory, Tag};
 use crate::message::{BootReply, HELLO_PADDING, Hello, HelloReply, Message, Standing, VoteRequest};
@@ -246,10 +246,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         self.invalidate_answer(peer, introduction.from);
         // Only a leader addresses a hello to a specific incarnation, and it adds us if we answer.
-        // Before that entry we will replay the one that removed us, so forget whatever delayed
-        // appends suggested about our membership.
         if introduction.to.has_incarnation() {
-            (self.has_taken_part, self.is_asked_back) = (false, true);
+            self.standing.on_challenged();
         }
         if same_ids && self.question(peer, introduction.from) {
             return;
@@ -283,7 +281,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// The standing to report in a hello reply.
-    pub(super) fn standing(&self, same_ids: bool) -> Standing {
+    pub(super) fn hello_standing(&self, same_ids: bool) -> Standing {
         match &self.role {
             _ if !same_ids => Standing::OtherIds,
             Role::Blank(_) if self.is_first_start() => Standing::FirstStart,
@@ -473,7 +471,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let last = self.log.last();
         self.commit == Index::ZERO
             && self.hard.vote == Some(self.member())
-            && (!self.is_restarted || last.index.0 <= last.term.0)
+            && (!self.standing.is_restarted() || last.index.0 <= last.term.0)
     }
 
     /// Marks a new incarnation with its durability and its command level, before any other node has seen it.
@@ -506,9 +504,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.base_configuration = Configuration::default();
         (self.quorums, self.followers) = (Quorums::default(), PeerSet::EMPTY);
         self.log.limit(self.log.memory_capacity());
-        (self.named_at, self.entry_limit) = (Index::ZERO, self.log.largest_entry());
-        (self.stated, self.knows_all, self.has_taken_part) = (NOT_STATED, false, false);
-        self.is_restarted = false;
+        self.entry_limit = self.log.largest_entry();
+        self.standing = standing::Standing::NEW;
         (self.incoming, self.loyal_until) = (None, self.now);
         self.inquiry = Inquiry::default();
         self.forget_other_cluster();

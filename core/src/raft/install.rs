@@ -121,7 +121,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if let Role::Follower(follower) = &mut self.role {
             follower.told = follower.told.max(chunk.name.last.index);
         }
-        self.note_stated(chunk.name.last.index);
+        self.standing.on_stated(chunk.name.last.index, self.commit);
         if self.has_no_use_for(chunk.name) {
             self.incoming = None;
             self.agree_upto(peer, number, chunk.name.last.index);
@@ -271,9 +271,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         invariant!(self, head.last == last && last.index > self.commit, Violation::Install);
         count(&mut self.counters.snapshots_installed);
         // Unverified entries are discarded, including any configuration that listed us.
-        if self.named_at > self.verified() {
-            self.named_at = Index::ZERO;
-        }
+        self.standing.on_truncated(self.verified().next());
         self.log.reset(last);
         match persisted {
             Persisted::Done => self.durability.replaced(last.index),

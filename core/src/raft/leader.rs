@@ -310,7 +310,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if commit > self.commit {
             let is_settled = self.configuration.index <= self.commit;
             self.advance_commit(commit);
-            self.refresh_membership(true);
+            self.refresh_standing(true);
             // Non-voters receive only committed entries.
             self.sends = self.sends.with(self.followers.without(self.quorums.peers()));
             if !is_settled {

@@ -53,7 +53,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// By itself the node waits for three of its present heartbeats. If its heartbeat was longer
     /// before the restart, pass three of those: a leader's [`Lease`] may still rely on them.
     pub fn keep_promise(&mut self, duration: Ticks) {
-        if self.now.0 == 0 && self.is_restarted {
+        if self.now.0 == 0 && self.standing.is_restarted() {
             self.loyal_until = self.loyal_until.max(duration);
         }
     }

@@ -159,10 +159,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             if member.member == us {
                 quorums.new.has_us = new;
                 quorums.old.has_us = old;
-                self.is_asked_back = false;
-                if self.named_at == Index::ZERO {
-                    self.named_at = self.configuration.index;
-                }
+                self.standing.on_listed(self.configuration.index);
                 continue;
             }
             // Another incarnation of our own id is a different process, or dead, and cannot be

@@ -122,7 +122,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Continues as a follower in the epoch and term in which this incarnation stopped.
     pub(super) fn follow_again(&mut self) {
         self.sends = PeerSet::EMPTY;
-        self.is_restarted = true;
+        self.standing.on_restart();
         // A leader's lease may rely on a promise of the previous process.
         self.loyal_until = self.now.plus(self.options.timing.loyalty());
         self.role = Role::Follower(Follower::new(None, self.now, self.commit));
@@ -183,7 +183,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// have removed it.
     fn find_name(&mut self) {
         let mut index = self.configuration.index;
-        while self.named_at == Index::ZERO {
+        while !self.standing.was_listed() {
             let before = self.configuration_at(index.previous());
             if before.index >= index {
                 // The snapshot's configuration is the earliest known, and its index may be past the
@@ -191,7 +191,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 return;
             }
             if before.find(self.member()).is_some() {
-                self.named_at = before.index;
+                self.standing.on_listed(before.index);
             }
             index = before.index;
         }

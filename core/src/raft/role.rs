@@ -287,7 +287,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.fail_reads();
         self.forget_replies();
         self.forget_answers();
-        self.note_stated(self.commit);
+        self.standing.on_stated(self.commit, self.commit);
         let chunks = self.options.snapshot_chunks;
         let unheard = self.unheard_servers();
         self.role = Role::Leader(Leader::new(first, self.now, &self.options.timing, chunks));

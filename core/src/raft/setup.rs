@@ -21,7 +21,8 @@ use super::read::ReadQueue;
 use super::recover::Saved;
 use super::role::Role;
 use super::sighting::Sighting;
-use super::{NOT_STATED, Raft, nonzero};
+use super::standing::Standing;
+use super::{Raft, nonzero};
 use crate::configuration::Configuration;
 use crate::log::{ENTRY_OVERHEAD_MAX, Log, MIN_LOG_SLOTS, Memory};
 use crate::options::{Options, SetupError};
@@ -143,12 +144,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             base_configuration: Configuration::default(),
             quorums: Quorums::default(),
             followers: PeerSet::EMPTY,
-            named_at: Index::ZERO,
-            stated: NOT_STATED,
-            knows_all: false,
-            has_taken_part: false,
-            is_asked_back: false,
-            is_restarted: false,
+            standing: Standing::NEW,
             takes_back: false,
             is_witness: false,
             witnesses: PeerSet::EMPTY,

@@ -364,7 +364,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let append = |echo, outcome| AppendReply { term, echo, outcome };
         let message = match owed {
             Owed::Hello { to, nonce, same_ids } => {
-                let standing = self.standing(same_ids);
+                let standing = self.hello_standing(same_ids);
                 let (sizes, address) = (self.sizes(), self.options.address);
                 let reply = HelloReply { nonce, standing, sizes, address };
                 return self.seal_outside(peer, to, Epoch(0), &Message::HelloReply(reply), buffer);

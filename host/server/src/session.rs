@@ -6,6 +6,7 @@ mod epochs;
 mod following;
 mod link;
 mod names;
+mod newcomers;
 mod operation;
 mod operator;
 mod reading;
@@ -14,7 +15,6 @@ mod reports;
 mod survey;
 mod transport;
 mod udp;
-mod witnesses;
 
 use std::io;
 use std::net::SocketAddr;

@@ -17,9 +17,12 @@ pub mod witnesses;
 
 use std::io;
 
-use coracle::{StateMachine, Ticks};
+use coracle::internal::Membership;
+use coracle::{Address, StateMachine, Ticks};
+use log::warn;
 
 use super::{Member, log_dropped};
+use crate::address::encode;
 use crate::address::roster::Roster;
 use crate::environment::Outbox;
 use crate::handle::End;
@@ -109,7 +112,7 @@ impl<M: ThreadMachine> Member<M> {
         self.contacts.persist(&mut self.node, &self.roster, now);
         self.contacts.update(&self.node, now);
         let leader = self.remote_leader().map_or(self.roster.listen, |leader| leader.at.remote);
-        let Self { chores, node, contacts, roster, .. } = self;
+        let Self { chores, node, contacts, .. } = self;
         let network = self.environment.network();
         chores.moving.update(node, leader, contacts, network, now);
         chores.full_disk.update(node, contacts, now);
@@ -121,23 +124,12 @@ impl<M: ThreadMachine> Member<M> {
         let other = chores.other_cluster.take_sender();
         chores.founder.update(node, other, &mut chores.moving, network, now)?;
         let is_asking = chores.joining.is_asking();
-        match chores.removal.update(node, contacts, chores.joining.is_outside(node), now) {
-            Some(Finding::Removed) => self.end = Some(End::Removed),
-            Some(Finding::NotRemoved(listing)) => {
-                chores.other_cluster.on_listing(node, &listing, &mut chores.moving, network, now);
-                let mut greeted = chores.moving.on_listing(node, &listing, contacts, network);
-                for (id, address) in &mut greeted {
-                    if listing.told.contains_key(id) {
-                        contacts.confirm(*id, *address, now);
-                    } else if let Some(told) = contacts.told(*id) {
-                        // Without a leader, the list cannot follow a member that has moved too.
-                        *address = told;
-                    }
-                }
-                chores.greetings.start(greeted, now);
-            }
-            None => {}
+        let is_outside = chores.joining.is_outside(node);
+        if let Some(finding) = chores.removal.update(node, contacts, is_outside, now) {
+            self.on_finding(&finding);
         }
+        let Self { chores, node, contacts, roster, .. } = self;
+        let network = self.environment.network();
         if !is_asking {
             // A blank node has only the addresses in its options, and the leader may have moved.
             if let Some((id, address)) = chores.other_cluster.leader() {
@@ -170,6 +162,44 @@ impl<M: ThreadMachine> Member<M> {
         self.chores_due = due.into_iter().flatten().fold(self.chores_due, Ticks::min);
         self.chores_at = now.plus(INTERVAL).min(self.chores_due);
         Ok(())
+    }
+
+    /// Acts on what the other members say of this one.
+    fn on_finding(&mut self, Finding { listing, is_confirmed }: &Finding) {
+        let Self { chores, node, contacts, .. } = self;
+        let (id, now, network) = (self.roster.id, self.now, self.environment.network());
+        if *is_confirmed {
+            let others = listing.list.places().into_iter().filter(|(other, _)| *other != id);
+            let own = chores.moving.toward(others.map(|(_, address)| address), network);
+            let address = own.map_or(Address::EMPTY, encode);
+            match node.confirm_members(&listing.list.members, &address) {
+                Membership::Member => {}
+                Membership::Waiting if chores.removal.waits() => {}
+                Membership::Displaced => {
+                    own.inspect(|own| chores.other_cluster.on_displaced(node, listing, *own, now));
+                }
+                Membership::Waiting | Membership::Removed => {
+                    warn!(
+                        "Node {id} was removed from its cluster while it heard no leader; to let it join again, \
+                         move its directory away first"
+                    );
+                    self.end = Some(End::Removed);
+                }
+            }
+        }
+        if node.raft().leader().is_some() {
+            return;
+        }
+        let mut greeted = chores.moving.on_listing(node, listing, contacts, network);
+        for (id, address) in &mut greeted {
+            if listing.told.contains_key(id) {
+                contacts.confirm(*id, *address, now);
+            } else if let Some(told) = contacts.told(*id) {
+                // Without a leader, the list cannot follow a member that has moved too.
+                *address = told;
+            }
+        }
+        chores.greetings.start(greeted, now);
     }
 
     fn send_beacons(&mut self, out: &mut dyn Outbox) {

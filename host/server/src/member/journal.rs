@@ -98,7 +98,7 @@ impl Journal {
             condition: None,
             leader: None,
             first_election: FirstElection::new(node, timing),
-            outside: Outside::new(&counters, matches!(settings.joining, Joining::Asks { .. })),
+            outside: Outside::new(&counters, matches!(settings.joining, Joining::Waits)),
             silence: Silence::default(),
             forgetful: Forgetful::default(),
             copies: Copies::default(),

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::thread;
 
-use coracle::{Change, LogSize, NodeId, RoleName, Sizes};
+use coracle::{Change, LogSize, NodeId, Sizes};
 
 use super::Session;
 use crate::address::{any_address, encode, from_here, place, server};
@@ -30,15 +30,8 @@ impl<M: ThreadMachine> Handle<M> {
             let mut newcomer = session.with_servers(&[server(address)]).map_err(refused)?;
             let status = newcomer.status_of_any().map_err(Failure::without_effect)?;
             let id = status.member.id;
-            if status.role != RoleName::Blank {
-                return Err(refused(format!(
-                    "node {id} at {address} belongs to a cluster already"
-                )));
-            }
-            let list = session.members()?;
-            list.check_place(id, address).map_err(Failure::Refused)?;
+            session.check_newcomer(&status, address)?;
             let sizes = if status.witness.is_some_and(|it| it.is_witness) {
-                session.check_knows_witnesses(&list)?;
                 Sizes::witness(DATAGRAM_BYTES)
             } else {
                 if let Some(name) = newcomer.ask_name().filter(|it| it.as_deref() != ours) {

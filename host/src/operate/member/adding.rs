@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use coracle::{Change, Index, LogSize, Member, MemberId, NodeId, Part, RoleName, Sizes};
+use coracle::{Change, Index, LogSize, Member, MemberId, NodeId, Part, Sizes, Status};
 use coracle_server::address::{encode, place, server};
 use coracle_server::limits::DATAGRAM_BYTES;
 use coracle_server::{Failure, Session};
@@ -19,9 +19,8 @@ use crate::text::print::{complain, print};
 pub struct Newcomer {
     /// Which incarnation of which node.
     pub member: MemberId,
-    log: LogSize,
+    status: Status,
     address: SocketAddr,
-    is_blank: bool,
     /// Whether it votes without data.
     pub is_witness: bool,
 }
@@ -56,12 +55,8 @@ impl Newcomer {
         session.limit(limit);
         let status = session.status_of_any();
         let status = status.map_err(|failure| io::Error::other(failure.why()))?;
-        let entries = usize::try_from(status.limits.log_entries.bound).unwrap_or(usize::MAX);
-        let bytes = usize::try_from(status.log_capacity).unwrap_or(usize::MAX);
-        let log = LogSize::new(bytes, entries);
-        let is_blank = status.role == RoleName::Blank;
         let is_witness = status.witness.is_some_and(|witness| witness.is_witness);
-        Ok(Self { member: status.member, log, address, is_blank, is_witness })
+        Ok(Self { member: status.member, status, address, is_witness })
     }
 
     /// Adds the node, and returns the new version of the member list.
@@ -70,18 +65,10 @@ impl Newcomer {
     /// If it belongs to a cluster, its id is a member's at another address, or the change is
     /// refused or has an unknown outcome.
     pub fn add(&self, session: &mut Session, is_voter: bool) -> Result<Index, Failure> {
-        let Self { member, log, address, is_blank, is_witness } = *self;
-        if !is_blank {
-            return Err(Failure::Refused(format!(
-                "node {} at {address} belongs to a cluster already: only a blank node can be added",
-                member.id
-            )));
-        }
-        let list = session.members()?;
-        list.check_place(member.id, address).map_err(Failure::Refused)?;
-        if is_witness {
-            session.check_knows_witnesses(&list)?;
-        }
+        let Self { member, status, address, is_witness } = *self;
+        session.check_newcomer(&status, address)?;
+        let entries = usize::try_from(status.limits.log_entries.bound).unwrap_or(usize::MAX);
+        let log = LogSize::new(usize::try_from(status.log_capacity).unwrap_or(usize::MAX), entries);
         let sizes = match is_witness {
             true => Sizes::witness(DATAGRAM_BYTES),
             false => Sizes { datagram: DATAGRAM_BYTES, log },

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use coracle::{Change, NodeId};
+use coracle::{Change, Index, NodeId, Part, RoleName, Sizes};
+use coracle_devices::network::Partition;
 use coracle_product::{Entry, Exit, Program, Sim, Spec};
+use coracle_server::Failure;
 use coracle_server::address::encode;
+use coracle_server::limits::DATAGRAM_BYTES;
 
 use crate::{join, set, trio, until_leader, until_logged, until_settled, until_voters};
 
@@ -87,22 +90,69 @@ fn a_node_that_has_joined_ends_also_when_it_has_applied_its_removal() {
     });
 }
 
+/// Adds node 4 as `coracle member add` does.
+fn add(sim: &Sim, through: u32) -> Result<Index, Failure> {
+    let status = sim.client(&[4]).session().status(0).unwrap();
+    let (member, address) = (status.member, sim.address(4));
+    let sizes = match status.witness.unwrap().is_witness {
+        true => Sizes::witness(DATAGRAM_BYTES),
+        false => sim.members_at(through)[0].sizes,
+    };
+    let mut client = sim.client(&[through]);
+    client.session().check_newcomer(&status, address)?;
+    let add = Change::Add { member, sizes, address: encode(address), is_voter: true };
+    client.session().change_members(add)
+}
+
 #[test]
-fn a_node_that_is_removed_before_it_has_caught_up_ends_too() {
+fn a_node_keeps_waiting_when_adding_it_fails_and_can_be_added_again() {
+    for program in [Spec::default().program, Program::Witness] {
+        Sim::test(move |sim| {
+            trio(sim);
+            let leader = until_leader(sim);
+            sim.start(sim.install(Spec { program, entry: Entry::Waits, ..Spec::default() }));
+            until_logged(sim, 4, "Node 4 waits to be added");
+            sim.partition(Partition::Split(1 << (leader - 1) | 1 << 3));
+            assert!(add(sim, leader).is_err());
+            assert_ne!(sim.status(4).unwrap().role, RoleName::Blank, "it has heard the leader");
+            sim.heal();
+            sim.sleep(Duration::from_secs(20));
+            assert!(sim.runs(4));
+            until_logged(sim, 4, "run `coracle member add` again");
+
+            add(sim, until_leader(sim)).unwrap();
+            until_voters(sim, &[1, 2, 3, 4]);
+            assert!(matches!(add(sim, 1), Err(Failure::Refused(why)) if why.contains("already")));
+            sim.sleep(Duration::from_secs(5));
+            remove(sim, 4);
+            until_removed(sim, 4);
+        });
+    }
+}
+
+#[test]
+fn a_node_that_has_joined_gets_its_place_back_after_a_start_with_an_empty_directory() {
     Sim::test(|sim| {
         trio(sim);
-        sim.start(sim.install(Spec { entry: Entry::Waits, ..Spec::default() }));
-        let member = sim.client(&[4]).session().status(0).unwrap().member;
-        // It reads the leader's first datagrams when no more follow.
-        sim.pause(4, Duration::from_secs(60));
-        let (sizes, address) = (sim.members_at(until_leader(sim))[0].sizes, encode(sim.address(4)));
-        let add = Change::Add { member, sizes, address, is_voter: false };
-        sim.client(&[1]).session().change_members(add).unwrap();
-        remove(sim, 4);
+        join(sim, 1, true);
+        until_voters(sim, &[1, 2, 3, 4]);
+        let own = sim.status(4).unwrap().member;
+        let holder = || {
+            let members = sim.members_at(until_leader(sim)).into_iter();
+            let ours: Vec<_> = members.filter(|it| it.member.id == own.id).collect();
+            (ours.len() == 1 && ours[0].part == Part::Voter).then(|| ours[0].member)
+        };
+        sim.kill(4);
+        let directory = sim.image(4);
+        sim.wipe(4);
+        sim.start(4);
+        sim.until("the empty directory has the vote", || holder().is_some_and(|it| it != own));
         sim.sleep(FAREWELL);
-        sim.heal();
-        until_removed(sim, 4);
-        until_logged(sim, 4, "Node 4 was removed from its cluster");
+        sim.kill(4);
+        sim.restore(4, directory);
+        sim.start(4);
+        sim.until("the own directory has it again", || !sim.runs(4) || holder() == Some(own));
+        assert_eq!(sim.exit(4), None);
     });
 }
 

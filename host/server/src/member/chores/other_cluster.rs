@@ -151,34 +151,29 @@ impl OtherCluster {
         error!("node {} has not joined its cluster again: {why}", roster.id);
     }
 
-    /// Asks again if the cluster lists only an earlier incarnation at this node's address. Delayed datagrams
-    /// of that one can make the leader drop its successor.
-    pub fn on_listing<M: StateMachine>(
+    /// Asks the leader for this node's place, if the incarnation that has it is listed at our address.
+    /// That happens after a start from a wrong directory, or when delayed datagrams of an earlier
+    /// incarnation have made the leader drop this one.
+    pub fn on_displaced<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
         listing: &Listing,
-        moving: &mut Moving,
-        network: &dyn Network,
+        own: SocketAddr,
         now: Ticks,
     ) {
-        let (raft, list) = (node.raft(), &listing.list);
+        let (raft, places) = (node.raft(), listing.list.places());
         let member = raft.member();
-        let is_out = list.find(member).is_none() && listing.is_confirmed(raft.hard_state().epoch);
-        if !is_out || now < self.ask_at || self.outcome.is_running() {
+        if now < self.ask_at || self.outcome.is_running() || !places.contains(&(member.id, own)) {
             return;
         }
         let Some((_, leader, _)) = listing.leader() else { return };
-        let places = list.places();
         let Some(&(_, address)) = places.iter().find(|(id, _)| *id == leader) else { return };
-        let own = moving.toward(std::iter::once(address), network);
-        if own.is_some_and(|own| places.contains(&(member.id, own))) {
-            warn!(
-                "Node {} joins again: the cluster lists only another incarnation at its address",
-                member.id
-            );
-            let inquiries = self.inquiries.clone();
-            self.outcome = Task::new(ask_back(inquiries, address, member, raft.sizes(), own));
-        }
+        warn!(
+            "Node {} joins again: the cluster lists only another incarnation at its address",
+            member.id
+        );
+        let inquiries = self.inquiries.clone();
+        self.outcome = Task::new(ask_back(inquiries, address, member, raft.sizes(), Some(own)));
     }
 
     fn start_rejoining<M: StateMachine>(

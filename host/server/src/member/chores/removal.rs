@@ -1,10 +1,11 @@
-//! Finds out whether this member was removed while it was cut off. The others no longer send it anything.
+//! Fetches the member list for a node whose log cannot tell it whether it is a member. The others send
+//! nothing to one that was removed while it was cut off.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use coracle::{Epoch, Index, MemberId, StateMachine, Ticks};
-use log::{info, warn};
+use coracle::{Epoch, Index, StateMachine, Ticks};
+use log::info;
 
 use super::joining::resolve_servers;
 use crate::inquiry::{Inquiries, Task};
@@ -12,40 +13,39 @@ use crate::limits::MAX_NODES;
 use crate::member::contacts::Contacts;
 use crate::platform::HostNode;
 use crate::report::Listing;
-use crate::settings::Settings;
+use crate::settings::{Joining, Settings};
 
-/// Asks the others for their members while this one hears no leader.
+/// Asks the others for their members while this one hears no leader, or waits to be added.
 pub struct Removal {
     inquiries: Inquiries,
     listen: SocketAddr,
     /// The servers that it was told to join: it may have been killed before it stored any others.
     joined: Option<String>,
+    /// Whether only an operator adds this node.
+    waits: bool,
     /// How long it waits for a leader, and then between two checks.
     interval: Ticks,
     ask_at: Option<Ticks>,
     check: Task<Option<Finding>>,
 }
 
-/// What the other members say of this one.
-pub enum Finding {
-    Removed,
-    NotRemoved(Listing),
-}
-
-/// A member, and the last configuration that it knows to be committed.
-#[derive(Clone, Copy)]
-struct Known {
-    member: MemberId,
-    epoch: Epoch,
-    version: Index,
-    /// Whether that configuration names the member.
-    was_member: bool,
+/// What the other members say.
+pub struct Finding {
+    pub listing: Listing,
+    /// Whether the list is the last word on who is a member.
+    pub is_confirmed: bool,
 }
 
 impl Removal {
     pub fn new(settings: &Settings, listen: SocketAddr, inquiries: Inquiries) -> Self {
         let (joined, interval) = (settings.joined(), settings.timing.election_max.times(TIMEOUTS));
-        Self { inquiries, listen, joined, interval, ask_at: None, check: Task::NONE }
+        let waits = matches!(settings.joining, Joining::Waits);
+        Self { inquiries, listen, joined, waits, interval, ask_at: None, check: Task::NONE }
+    }
+
+    /// Whether an operator may still add this node. One that asks by itself does so only once.
+    pub const fn waits(&self) -> bool {
+        self.waits
     }
 
     /// Returns the result of a check. A node that `is_outside` has not been added yet.
@@ -57,7 +57,9 @@ impl Removal {
         now: Ticks,
     ) -> Option<Finding> {
         let raft = node.raft();
-        if raft.leader().is_some() || is_outside {
+        // A witness never learns from its leader that it was added, and a server only with the log.
+        let is_unsure = raft.leader().is_none() || self.waits && raft.is_unlisted();
+        if !is_unsure || is_outside {
             (self.ask_at, self.check) = (None, Task::NONE);
             return None;
         }
@@ -73,9 +75,7 @@ impl Removal {
         let raft = node.raft();
         let (member, epoch) = (raft.member(), raft.hard_state().epoch);
         // After a restart, only applied entries are known to be committed.
-        let committed = raft.applied_configuration();
-        let was_member = committed.find(member).is_some();
-        let known = Known { member, epoch, version: committed.index, was_member };
+        let version = raft.applied_configuration().index;
         let mut others = others(node, contacts);
         let (inquiries, listen) = (self.inquiries.clone(), self.listen);
         // A witness may know only former members.
@@ -103,34 +103,15 @@ impl Removal {
                 listed = inquiries.find_list(&others, ANSWER_LIMIT, |it| it.epoch == epoch).await?;
             }
             let listing = Listing::follow(listed, &[], &others, &inquiries, ANSWER_LIMIT).await;
-            if !(Known { epoch, ..known }).is_removed_by(&listing) {
-                return Some(Finding::NotRemoved(listing));
-            }
-            warn!(
-                "Node {} was removed from its cluster while it heard no leader; to let it join again, move its \
-                 directory away first",
-                member.id
-            );
-            Some(Finding::Removed)
+            Some(Finding { is_confirmed: is_last_word(&listing, epoch, version), listing })
         });
     }
 }
 
-impl Known {
-    /// Whether the leader has committed a list without this member, and a majority of that list's voters
-    /// follows the leader, so that no other one can have added the member again.
-    fn is_removed_by(self, listing: &Listing) -> bool {
-        let list = &listing.list;
-        // It may be the very list that the member applied last.
-        let is_latest = list.is_settled() && list.version >= self.version;
-        // A node that never was a member may be about to replace its earlier incarnation.
-        let is_named = if self.was_member {
-            list.find(self.member).is_some()
-        } else {
-            list.members.iter().any(|it| it.member.id == self.member.id)
-        };
-        is_latest && !is_named && listing.is_confirmed(self.epoch)
-    }
+/// Whether the leader has committed this list, and a majority of its voters follows the leader, so
+/// that no other one can have changed it. It may be the very `version` that this node applied last.
+fn is_last_word(listing: &Listing, epoch: Epoch, version: Index) -> bool {
+    listing.list.is_settled() && listing.list.version >= version && listing.is_confirmed(epoch)
 }
 
 /// The addresses of the nodes that it has heard or was told of, and of the members in its log.
@@ -146,7 +127,9 @@ const ANSWER_LIMIT: Ticks = Ticks(2_000_000);
 
 #[cfg(test)]
 mod tests {
-    use coracle::{Address, Incarnation, LogSize, Member, NodeId, Part, Sizes, Status, Term};
+    use coracle::{
+        Address, Incarnation, LogSize, Member, MemberId, NodeId, Part, Sizes, Status, Term,
+    };
 
     use super::*;
     use crate::report::MemberList;
@@ -171,38 +154,27 @@ mod tests {
         listing
     }
 
-    fn has_removed(change: impl FnOnce(&mut Listing, &mut Known)) -> bool {
-        let mut listing = listing();
-        let mut known =
-            Known { member: id(4), epoch: Epoch(7), version: Index(5), was_member: true };
-        change(&mut listing, &mut known);
-        known.is_removed_by(&listing)
-    }
-
     #[test]
-    fn a_member_is_removed_only_where_a_majority_follows_a_leader_that_says_so() {
-        assert!(has_removed(|_, _| {}));
-        assert!(has_removed(|_, known| known.was_member = false));
-        assert!(has_removed(|_, known| (known.version, known.was_member) = (Index(9), false)));
-        assert!(has_removed(|listing, _| listing.told.retain(|id, _| *id != NodeId(3))));
-        assert!(has_removed(|_, known| known.member.id = NodeId(3)), "another one has its place");
-        let stale: [fn(&mut Listing, &mut Known); 10] = [
-            |_, known| (known.member.id, known.was_member) = (NodeId(3), false),
-            |_, known| known.member = id(3),
-            |_, known| known.epoch = Epoch(8),
-            |_, known| known.version = Index(10),
-            |listing, _| listing.is_current = false,
-            |listing, _| listing.list.is_committed = false,
-            |listing, _| listing.list.members[2].part = Part::Outgoing,
-            |listing, _| listing.told.retain(|id, _| *id == NodeId(1)),
-            |listing, _| {
-                let told = listing.told.values_mut().skip(1);
-                told.for_each(|status| status.term = Term(3));
-            },
-            |listing, _| listing.told.values_mut().for_each(|status| status.leader = None),
+    fn a_list_counts_only_where_a_majority_follows_the_leader_that_has_committed_it() {
+        let counts = |change: fn(&mut Listing)| {
+            let mut listing = listing();
+            change(&mut listing);
+            is_last_word(&listing, Epoch(7), Index(9))
+        };
+        assert!(counts(|_| {}));
+        assert!(counts(|listing| listing.told.retain(|id, _| *id != NodeId(3))));
+        assert!(!is_last_word(&listing(), Epoch(8), Index(9)));
+        let stale: [fn(&mut Listing); 7] = [
+            |listing| listing.list.version = Index(8),
+            |listing| listing.is_current = false,
+            |listing| listing.list.is_committed = false,
+            |listing| listing.list.members[2].part = Part::Outgoing,
+            |listing| listing.told.retain(|id, _| *id == NodeId(1)),
+            |listing| listing.told.values_mut().skip(1).for_each(|status| status.term = Term(3)),
+            |listing| listing.told.values_mut().for_each(|status| status.leader = None),
         ];
         for (number, change) in stale.into_iter().enumerate() {
-            assert!(!has_removed(change), "number {number}");
+            assert!(!counts(change), "number {number}");
         }
     }
 }

@@ -20,13 +20,13 @@ pub struct Outside {
     other_ids: u32,
     /// Whether a node without storage has logged how a majority can form a cluster.
     storing_told: bool,
-    /// Whether it asks a cluster to add it, so that no operator has to.
-    asks: bool,
+    /// Whether only an operator adds it.
+    waits: bool,
 }
 
 impl Outside {
-    pub fn new(counters: &Counters, asks: bool) -> Self {
-        Self { other_ids: counters.other_ids, asks, ..Self::default() }
+    pub fn new(counters: &Counters, waits: bool) -> Self {
+        Self { other_ids: counters.other_ids, waits, ..Self::default() }
     }
 
     /// Logs what has changed. Returns whether the node is outside any cluster.
@@ -70,6 +70,12 @@ impl Outside {
     /// Logs what a node outside any cluster is waiting for.
     fn tell<M: StateMachine>(&mut self, node: &HostNode<M>, roster: &Roster, now: Ticks) {
         let raft = node.raft();
+        if self.waits && raft.is_unlisted() && raft.role() != RoleName::Blank {
+            return warn!(
+                "this node hears no leader, and does not know that it was added: if `coracle member list` \
+                 lacks it, run `coracle member add` again"
+            );
+        }
         if raft.is_witness() && raft.role() != RoleName::Blank {
             return warn!(
                 "this witness hears no leader; if it was removed, end it, or move its directory away to \
@@ -85,9 +91,9 @@ impl Outside {
         if raft.next_timeout().is_none() {
             // It contacts no other node.
             let id = raft.member().id;
-            return match self.asks {
-                true => info!("Node {id} has asked to join, and waits for the leader"),
-                false => info!("Node {id} waits until a cluster adds it: see `coracle member add`"),
+            return match self.waits {
+                false => info!("Node {id} has asked to join, and waits for the leader"),
+                true => info!("Node {id} waits until a cluster adds it: see `coracle member add`"),
             };
         }
         if raft.peers().next().is_none() {
