@@ -283,6 +283,12 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.raft.set_millisecond(millisecond);
     }
 
+    /// Stops granting promises for a leader's [`Lease`](crate::Lease).
+    #[doc(hidden)] // For `coracle-server`.
+    pub const fn withhold_promises(&mut self) {
+        self.raft.withhold_promises();
+    }
+
     /// See [`Raft::keep_promise`].
     pub fn keep_promise(&mut self, duration: Ticks) {
         self.raft.keep_promise(duration);

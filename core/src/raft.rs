@@ -170,6 +170,8 @@ pub struct Raft<M, R, S, const N: usize> {
     takes_back: bool,
     /// Whether this node never campaigns.
     never_leads: bool,
+    /// Whether this node refuses every promise for a lease.
+    withholds_promises: bool,
     /// Whether a leader has contradicted a committed entry. `rolled_back` then names it.
     is_contradicted: bool,
     /// With witnesses: the servers that must be available for a leader to accept commands.

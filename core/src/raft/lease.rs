@@ -58,6 +58,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
+    /// Stops granting promises, for a host that could not keep them across a restart.
+    pub(crate) const fn withhold_promises(&mut self) {
+        self.withholds_promises = true;
+    }
+
     /// Whether reads may currently skip the confirmation round.
     #[inline]
     pub(super) fn has_lease(&self) -> bool {
@@ -137,7 +142,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if follower.newest > 0 && follower.newest + 1 == number {
             follower.newest = number;
         }
-        if let Some(grant) = request.grant(self.promise_microseconds) {
+        if let Some(grant) = request.grant(self.promise_microseconds)
+            && !self.withholds_promises
+        {
             follower.promise = Some(grant);
             self.loyal_until = self.loyal_until.max(self.now.plus(self.options.timing.loyalty()));
             self.sends.insert(peer);

@@ -149,6 +149,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             is_witness: false,
             witnesses: PeerSet::EMPTY,
             never_leads: false,
+            withholds_promises: false,
             is_contradicted: false,
             least_copies: 1,
             role: Role::Blank(Formation::default()),

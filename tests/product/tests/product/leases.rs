@@ -37,6 +37,34 @@ fn voters_keep_their_promises_across_restarts_with_a_shorter_heartbeat() {
 }
 
 #[test]
+fn a_voter_gives_no_promise_that_it_could_not_store() {
+    for is_full in [false, true] {
+        Sim::test(move |sim| {
+            let lease = Some(Lease { drift_permille: 10 });
+            sim.cluster(2, &Spec { lease, ..Spec::default() });
+            set(sim, "key", "first");
+            sim.kill(2);
+            let timing = Timing::from_heartbeat(Ticks(1_000_000));
+            sim.configure(1, |spec| spec.timing = timing);
+            sim.start(1);
+            sim.configure(2, |spec| spec.timing = timing);
+            sim.limit_disk(2, is_full.then_some(0));
+            sim.start(2);
+            sim.until("node 2 runs", || sim.status(2).is_some());
+            assert_eq!(sim.log(2).contains("supports no read lease"), is_full);
+            sim.limit_disk(2, None);
+            until_leader(sim);
+            hand_to(sim, 1);
+            sim.sleep(3 * SECOND);
+            sim.cut(2);
+            let mut client = sim.client(&[1]);
+            client.session().limit(SECOND);
+            assert_eq!(client.value("key").is_ok(), !is_full, "only a lease can serve this read");
+        });
+    }
+}
+
+#[test]
 fn no_recovery_leaves_a_lease_renewable() {
     Sim::test(|sim| {
         sim.cluster(1, &Spec::default());

@@ -24,7 +24,8 @@ pub struct Promise {
 impl Promise {
     pub const NONE: Self = Self { own: DEFAULT, earlier: None, since: None };
 
-    /// Makes a node that has not run yet keep its earlier promise, and stores a longer one.
+    /// Makes a node that has not run yet keep its earlier promise, and stores a longer one. If that
+    /// fails, the node gives none.
     ///
     /// # Errors
     /// When the stored promise cannot be read.
@@ -40,8 +41,8 @@ impl Promise {
             ))
         })?;
         let own = timing.heartbeat.times(HEARTBEATS).max(DEFAULT);
-        if own > stored {
-            notes.write_now(NOTE, text(own).as_deref());
+        if own > stored && !notes.write_now(NOTE, text(own).as_deref()) {
+            node.withhold_promises();
         }
         node.keep_promise(stored);
         Ok(Self { own, earlier: (stored > own).then_some(stored), since: None })
@@ -65,7 +66,7 @@ fn text(promise: Ticks) -> Option<String> {
 
 const NOTE: Note = Note {
     name: "promise",
-    unwritten: "before a restart with a shorter heartbeat, keep this node down for three of its present ones",
+    unwritten: "if the heartbeat was raised, this node supports no read lease until it is restarted",
 };
 const HEARTBEATS: u64 = 3;
 /// The promise with the default heartbeat, which a directory without the file stands for.
