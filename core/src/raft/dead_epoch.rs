@@ -20,7 +20,7 @@ use crate::message::{HelloReply, Standing};
 use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::{Condition, count};
-use crate::types::{EntryId, Epoch, Incarnation, Index, MemberId, NodeId, Nonce};
+use crate::types::{EntryId, Epoch, Incarnation, Index, MemberId, NodeId, Nonce, Ticks};
 
 /// The state of the rounds. The answers are stored in the links.
 #[derive(Clone, Copy, Debug, Default)]
@@ -37,12 +37,14 @@ pub(crate) struct Inquiry {
     pub(crate) is_dead: bool,
     /// The witnesses that have seen a later entry than this one, which was our last.
     ahead: (PeerSet, EntryId),
+    /// When we last asked.
+    pub(crate) asked_at: Ticks,
 }
 
 impl Inquiry {
     /// The state to include in a fingerprint.
     pub(crate) fn fingerprint_words(self) -> [u64; 5] {
-        let Self { nonce, repeats, has_earlier, has_changed, is_dead, ahead } = self;
+        let Self { nonce, repeats, has_earlier, has_changed, is_dead, ahead, .. } = self;
         let flags = [has_earlier, has_changed, is_dead].map(u64::from);
         let [has_earlier, has_changed, is_dead] = flags;
         [
@@ -96,6 +98,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             self.begin_questions();
         }
         self.inquiry.repeats = self.inquiry.repeats.saturating_sub(1);
+        self.inquiry.asked_at = self.now;
         let nonce = self.inquiry.nonce;
         for peer in 0..self.links.len() {
             let is_asked = self.links.get(peer).is_some_and(|link| !link.seen.is_current);
@@ -144,6 +147,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             let before = self.configuration_at(index.previous());
             before.members.is_empty() || before.members.iter().any(|it| it.member.id == id)
         }
+    }
+
+    /// The members that have answered the current round as their listed incarnations.
+    pub(super) fn answered_inquiry(&self) -> PeerSet {
+        let mut answered = PeerSet::EMPTY;
+        for link in self.links.iter().filter(|link| link.seen.is_current) {
+            let member = MemberId { id: link.id, incarnation: link.seen.incarnation };
+            self.peer_of(member).into_iter().for_each(|peer| answered.insert(peer));
+        }
+        answered
     }
 
     /// If an id has two links, the first one stores the node's answer.

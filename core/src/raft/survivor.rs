@@ -69,7 +69,7 @@ impl Founding {
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Checks whether this node may abandon `epoch` and start a new cluster alone.
     ///
-    /// It must be in that epoch, hear no leader, and have requested votes without success. Only the
+    /// It must be in that epoch, hear no leader, and have asked the voters without finding a majority. Only the
     /// operator can know that no majority is running elsewhere, partitioned from this node.
     ///
     /// # Errors
@@ -86,19 +86,25 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 None => FoundAloneError::TooEarly,
             });
         }
-        let heartbeat = self.options.timing.heartbeat;
-        match &self.role {
+        let (answered, asked_at) = match &self.role {
             Role::PreCandidate(campaign) | Role::Candidate(campaign) => {
-                if self.quorums.has_quorum(campaign.answered.without(self.witnesses_ahead())) {
-                    return Err(FoundAloneError::HasQuorum);
-                }
-                let has_asked = self.now >= campaign.since.plus(heartbeat);
-                has_asked.then_some(()).ok_or(FoundAloneError::TooEarly)
+                (campaign.answered, campaign.since)
             }
-            // These never request votes.
-            Role::Follower(_) if !self.quorums.has_us() || self.is_contradicted => Ok(()),
-            Role::Follower(_) | Role::Blank(_) | Role::Leader(_) => Err(FoundAloneError::TooEarly),
+            // No majority depends on these.
+            Role::Follower(_) if !self.quorums.has_us() || self.is_contradicted => return Ok(()),
+            // It sends hellos where others campaign.
+            Role::Follower(_) if self.never_leads && self.inquiry.asked_at > self.loyal_until => {
+                (self.answered_inquiry(), self.inquiry.asked_at)
+            }
+            Role::Follower(_) | Role::Blank(_) | Role::Leader(_) => {
+                return Err(FoundAloneError::TooEarly);
+            }
+        };
+        if self.quorums.has_quorum(answered.without(self.witnesses_ahead())) {
+            return Err(FoundAloneError::HasQuorum);
         }
+        let has_waited = self.now >= asked_at.plus(self.options.timing.heartbeat);
+        has_waited.then_some(()).ok_or(FoundAloneError::TooEarly)
     }
 
     /// Checks that the node holds data from which a new cluster can continue.

@@ -8,7 +8,7 @@ use coracle_store::Change;
 
 use crate::bulk::link;
 use crate::{
-    SECOND, get, hand_to, set, status, trio, until_leader, until_logged, until_settled,
+    SECOND, get, hand_to, others, set, status, trio, until_leader, until_logged, until_settled,
     until_voters,
 };
 
@@ -45,6 +45,26 @@ fn the_first_long_transaction_does_not_wait_for_a_recovered_member_that_is_down(
         sim.crash(1);
         let change = Change::new().if_absent("a").set("a", [0; 900]).set("b", [0; 900]);
         sim.client(&[2, 3]).change(&change).unwrap();
+    });
+}
+
+#[test]
+fn a_survivor_that_never_leads_is_recovered_while_it_runs_unless_a_majority_answers() {
+    Sim::test(|sim| {
+        sim.cluster(3, &Spec { has_disk: false, never_leads: true, ..Spec::default() });
+        set(sim, "key", "first");
+        until_settled(sim);
+        let leader = until_leader(sim);
+        let [survivor, other] = others(leader);
+        sim.kill(leader);
+        sim.sleep(2 * SECOND);
+        let recover = || sim.client(&[survivor]).session().found_alone(status(sim, survivor).epoch);
+        assert!(matches!(recover(), Err(Failure::Refused(why)) if why.contains("majority")));
+        sim.kill(other);
+        sim.sleep(4 * SECOND);
+        recover().unwrap();
+        assert_eq!(get(sim, survivor, "key").as_deref(), Some("first"));
+        set(sim, "key", "second");
     });
 }
 
