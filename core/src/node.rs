@@ -636,6 +636,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             spare_keys: self.spare_keys,
             #[cfg(feature = "alloc")]
             outsiders: self.outsiders,
+            #[cfg(feature = "alloc")]
+            never_leads: self.raft.never_leads(),
         });
         status.upgrade = self.upgrade();
         status

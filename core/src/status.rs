@@ -222,6 +222,10 @@ pub struct Health {
     #[serde(skip)]
     #[doc(hidden)] // For coracle-server.
     pub outsiders: Outsiders,
+    /// See [`Raft::never_lead`](crate::Raft::never_lead). On the wire this follows `outsiders`.
+    #[cfg(feature = "alloc")]
+    #[serde(skip)]
+    pub never_leads: bool,
 }
 
 /// The keys that a node accepts, but does not seal with. It has some only during a rotation.
@@ -258,10 +262,6 @@ pub struct Outsiders {
 impl Outsiders {
     pub(crate) const NONE: Self =
         Self { refused_certificates: None, other_key: None, other_cluster: None, stranger: None };
-
-    pub(crate) fn any(&self) -> Option<&Self> {
-        (*self != Self::NONE).then_some(self)
-    }
 }
 
 /// The TLS certificates of clients that a node's process has refused.
@@ -352,7 +352,7 @@ impl Status {
         {
             health.stale.certificate_expires = _expires.filter(|seconds| *seconds > 0);
             (health.diverged_from, health.has_bad_snapshot) = _machine.unwrap_or_default();
-            health.outsiders = next(_more).0.unwrap_or_default();
+            (health.outsiders, health.never_leads) = next(_more).0.unwrap_or_default();
         }
         Some(Self { health: Some(health), upgrade, witness, crowding, ..status })
     }

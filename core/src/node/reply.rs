@@ -122,7 +122,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let memory = self.machine.fixed_memory().filter(|_| with_health);
         let memory = Trailing((memory.is_some() || keys.is_some()).then_some(memory));
         #[cfg(feature = "alloc")]
-        let keys = keys.map(|keys| (keys, Trailing(self.outsiders.any())));
+        let keys = keys.map(|keys| {
+            let rare = (self.outsiders, self.raft.never_leads());
+            (keys, Trailing((rare != Default::default()).then_some(rare)))
+        });
         let rest = (version, memory, Trailing(keys));
         let payload = (&status, health, upgrade, witness, crowding, host, alarms, servers, rest);
         self.write_payload(asker, STATUS, &[], &payload, buffer)

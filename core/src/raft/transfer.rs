@@ -104,10 +104,17 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// has formed the cluster, it leads, or campaigns, until another voter can.
     ///
     /// Its log is still useful: it lends the next leader any entries that only it and the lost
-    /// leader held. A transfer to it fails. If all other voters are gone, the cluster has no
-    /// leader.
+    /// leader held. A transfer to it fails. The cluster has no leader while all other servers are
+    /// gone, or lack entries that this one has compacted. A [priority](crate::Options::priority) of
+    /// zero lets a node lead as a last resort instead.
     pub const fn never_lead(&mut self) {
         self.never_leads = true;
+    }
+
+    /// Whether [`never_lead`](Self::never_lead) was called.
+    #[must_use]
+    pub const fn never_leads(&self) -> bool {
+        self.never_leads
     }
 
     /// Whether this node leads, and would try other successors before `id` because a transfer to it

@@ -58,8 +58,12 @@ fn a_client_sees_what_the_host_has_reported() {
         cluster.node(leader).report_outsiders(outsiders);
         let health = status(&mut cluster, leader).health.unwrap();
         assert_eq!((health.spare_keys, health.outsiders), (Some(keys), outsiders));
-        assert_eq!(health.fixed_memory, None);
+        assert_eq!((health.fixed_memory, health.never_leads), (None, false));
     }
+    let follower = (leader + 1) % 3;
+    cluster.node(follower).report_spare_keys(keys);
+    cluster.node(follower).never_lead();
+    assert!(status(&mut cluster, follower).health.unwrap().never_leads);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use coracle::{Condition, Member, NodeId, Part, RoleName, Status};
 use crate::address::place;
 use crate::failure::reason::Opening;
 use crate::platform::HostClient;
-use crate::report::warnings;
+use crate::report::warnings::{self, never_lead_remedy};
 
 /// The reason that an operation timed out, judged from the nodes' statuses during the wait.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +34,13 @@ pub enum Cause {
     OutOfDate {
         /// The silent servers, one of which holds them.
         waits_for: Vec<NodeId>,
+    },
+    /// No majority is possible without a server that never leads, and whose log no other can get.
+    NeverLeads {
+        /// That server.
+        node: NodeId,
+        /// Whether it keeps its data across a restart.
+        is_durable: bool,
     },
     /// A disk is full, slow or hung.
     Disk {
@@ -100,6 +107,9 @@ impl Cause {
         if !is_led && !waits_for.is_empty() && is_behind {
             return Some(Self::OutOfDate { waits_for });
         }
+        if !is_led && let Some(cause) = Self::never_leads(members, statuses) {
+            return Some(cause);
+        }
         // If nothing else explains the lack of a leader, such a member is missing too.
         let leaderless = || Self::no_majority(members, is_unheard).unwrap_or(Self::NoLeader);
         Self::of_nodes(statuses).or_else(|| (!is_led).then(leaderless))
@@ -114,6 +124,27 @@ impl Cause {
             (!silent.is_empty() && 2 * silent.len() >= voters)
                 .then_some(Self::NoMajority { silent, voters })
         })
+    }
+
+    /// Such a server votes only for a log as new as its own, and cannot lend what it has compacted.
+    fn never_leads(members: &[Member], statuses: &[Status]) -> Option<Self> {
+        let voters = members.iter().filter(|it| it.part.is_in_new_half() && !it.is_witness());
+        let servers =
+            voters.filter_map(|voter| statuses.iter().find(|it| it.member == voter.member));
+        let (reluctant, willing): (Vec<&Status>, Vec<_>) =
+            servers.partition(|it| it.health.is_some_and(|it| it.never_leads));
+        let can_help = |lender: &Status| {
+            let base = lender.base;
+            willing.iter().any(|it| it.last.index >= base.index && it.last.term >= base.term)
+        };
+        let blocking: Vec<_> = reluctant.into_iter().filter(|it| !can_help(it)).collect();
+        let newest = blocking.iter().max_by_key(|it| it.last)?;
+        Self::no_majority(members, |member| {
+            let is_it = |status: &Status| status.member == member.member;
+            !statuses.iter().any(is_it) || blocking.iter().any(|it| is_it(it))
+        })?;
+        let is_durable = newest.health.is_some_and(|it| it.is_durable);
+        Some(Self::NeverLeads { node: newest.member.id, is_durable })
     }
 
     /// The problem that a node reports of itself: the leader's, or else the prevailing kind.
@@ -172,6 +203,11 @@ impl fmt::Display for Cause {
                     ids.join(" or ")
                 )
             }
+            Self::NeverLeads { node, is_durable } => write!(
+                f,
+                "only node {node} has the data to lead, but it runs with --never-lead: {}",
+                never_lead_remedy(*is_durable)
+            ),
             Self::Disk { node, is_full: true } => write!(f, "the disk of node {node} is full"),
             Self::Disk { node, .. } => write!(f, "the disk of node {node} is slow or hangs"),
             Self::StateTooLarge { node } => {

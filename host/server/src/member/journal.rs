@@ -99,7 +99,7 @@ impl Journal {
             leader: None,
             first_election: FirstElection::new(node, timing),
             outside: Outside::new(&counters, matches!(settings.joining, Joining::Waits)),
-            silence: Silence::default(),
+            silence: Silence::new(timing.election_max),
             forgetful: Forgetful::default(),
             copies: Copies::default(),
             alarms: Alarms::default(),
@@ -185,7 +185,7 @@ impl Journal {
             roster.name_at(id, contacts.locate(id, &member.address).map(|at| at.remote))
         };
         if self.outside.update(node, now) {
-            self.silence = Silence::default();
+            self.silence.reset();
         } else {
             self.silence.update(node, &name, now);
         }

@@ -26,7 +26,8 @@ pub struct JoiningArguments {
     priority: u8,
     /// Vote and store data, but never lead; for a slow or distant server
     ///
-    /// If all other servers are down, the cluster waits for one of them.
+    /// If the other servers are down or far behind, the cluster waits for them. With --priority 0
+    /// instead, this one leads as a last resort.
     #[arg(long)]
     never_lead: bool,
     /// Join a running cluster through these members; keep this option at every later start

@@ -209,6 +209,9 @@ impl Observed {
             Cause::NoMajority { .. } | Cause::OnlyWitnesses | Cause::OutOfDate { .. } => {
                 "start the members that are down; if they are lost for good, see `coracle recover` or `coracle restore`"
             }
+            Cause::NeverLeads { .. } => {
+                "afterwards, give it `priority = 0` instead, so that it leads as a last resort"
+            }
             Cause::Disk { .. } => "free space on that disk, or replace it",
             _ => "check that UDP passes between all members, and read their logs",
         };

@@ -1,8 +1,9 @@
 //! A leader chooses its successor beside a server that never leads.
 
 use coracle_product::{Entry, Sim, Spec};
+use coracle_store::Change;
 
-use crate::{FOREVER, SECOND, hand_to, set, slow_elections, status, until_settled};
+use crate::{FOREVER, SECOND, hand_to, set, slow_elections, status, until_logged, until_settled};
 
 /// Node 1 leads, and one of the others never does. Returns the willing one.
 fn start(sim: &Sim, spec: &Spec, reluctant: u32) -> u32 {
@@ -14,6 +15,36 @@ fn start(sim: &Sim, spec: &Spec, reluctant: u32) -> u32 {
     until_settled(sim);
     sim.sleep(SECOND);
     5 - reluctant
+}
+
+#[test]
+fn the_error_and_the_log_name_the_option_if_only_a_server_that_never_leads_has_the_data() {
+    Sim::test(|sim| {
+        start(sim, &Spec::default(), 3);
+        sim.kill(2);
+        let missed = status(sim, 3).last.index;
+        while status(sim, 3).base.index <= missed {
+            sim.client(&[1]).change(&Change::new().set("key", [7; 500])).unwrap();
+        }
+        sim.kill(1);
+        sim.start(2);
+        let mut client = sim.client(&[2, 3]);
+        client.session().limit(5 * SECOND);
+        let why = client.change(&Change::new().set("key", "second")).unwrap_err().to_string();
+        assert!(
+            why.contains("only node 3 has the data to lead, but it runs with --never-lead"),
+            "{why}"
+        );
+        until_logged(
+            sim,
+            3,
+            "it runs with --never-lead. If no other server has its data, start the",
+        );
+
+        sim.configure(3, |spec| spec.never_leads = false);
+        sim.start(3);
+        sim.client(&[2, 3]).change(&Change::new().set("key", "third")).unwrap();
+    });
 }
 
 #[test]

@@ -1,15 +1,18 @@
 //! Warns when several elections pass without a leader, and names the silent members.
 
-use coracle::{Condition, Configuration, Counters, NodeId, StateMachine, Term, Ticks};
+use coracle::{Condition, Configuration, NodeId, StateMachine, Storage, Term, Ticks};
 use log::warn;
 
 use super::Name;
 use crate::limits::MAX_NODES;
 use crate::platform::HostNode;
+use crate::report::warnings::never_lead_remedy;
 
 /// What a member without a leader has heard of the others.
-#[derive(Default)]
-pub struct Silence(Option<Search>);
+pub struct Silence {
+    election_max: Ticks,
+    search: Option<Search>,
+}
 
 /// A period without a leader.
 struct Search {
@@ -26,12 +29,20 @@ struct Search {
 }
 
 impl Silence {
+    pub const fn new(election_max: Ticks) -> Self {
+        Self { election_max, search: None }
+    }
+
+    pub fn reset(&mut self) {
+        self.search = None;
+    }
+
     /// Updates the state of a listed member.
     pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, name: Name<'_>, now: Ticks) {
         let raft = node.raft();
         let id = raft.member().id;
         if let Some(leader) = raft.leader() {
-            let search = self.0.take().filter(|search| search.told.is_some());
+            let search = self.search.take().filter(|search| search.told.is_some());
             match search.map(|search| search.term == raft.term()) {
                 Some(true) => warn!(
                     "Node {id} can serve again: node {leader} has been the leader throughout. Was a link cut, or do the \
@@ -42,15 +53,25 @@ impl Silence {
             }
             return;
         }
-        let Counters { pre_elections: round, .. } = *raft.counters();
-        let search = self.0.get_or_insert_with(|| Search::new(now, round, raft.term()));
+        // A node that never campaigns counts the rounds that it would have had.
+        let round = match raft.never_leads() {
+            true => u32::try_from(now.0 / self.election_max.0).unwrap_or(u32::MAX),
+            false => raft.counters().pre_elections,
+        };
+        let search = self.search.get_or_insert_with(|| Search::new(now, round, raft.term()));
         search.note(round, raft.peers().filter(|it| it.has_answered).map(|it| it.member.id));
         // These conditions have messages of their own.
         let is_lost = matches!(raft.condition(), Condition::Hopeless | Condition::Halted);
         if !is_lost && search.is_due(now) {
             search.told = Some(now);
             let span = std::time::Duration::from_micros(now.since(search.since).0).as_secs_f64();
-            let why = reason(id, raft.configuration(), &search.answered, name);
+            let why = match raft.never_leads() {
+                true => format!(
+                    "it runs with --never-lead. If no other server has its data, {}",
+                    never_lead_remedy(node.storage().is_durable())
+                ),
+                false => reason(id, raft.configuration(), &search.answered, name),
+            };
             warn!("Node {id} has had no leader for {span:.1} s: {why}");
         }
     }
