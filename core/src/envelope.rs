@@ -26,7 +26,7 @@ use guests::Guests;
 use keys::{KeyName, Keys, Scope};
 use process::Process;
 
-pub use frame::{ENVELOPE_BYTES, ENVELOPE_FRONT, MEETING_BYTES, challenger};
+pub use frame::{ENVELOPE_BYTES, ENVELOPE_FRONT, MEETING_BYTES};
 pub use keys::{Key, KeyError, MAX_KEYS};
 
 /// Seals a process's outgoing datagrams and opens its incoming ones.
@@ -80,7 +80,9 @@ struct Peer<A> {
     id: Option<NodeId>,
     /// The address it was last heard from.
     address: Option<A>,
+    /// When we last greeted it, and that greeting's number or zero.
     greeted: Option<Ticks>,
+    greeting: u64,
     process: Option<Process>,
 }
 
@@ -123,6 +125,8 @@ pub enum Refused {
     NotAllowed,
     /// The client table is full.
     Full,
+    /// A greeting to one member was answered by a node with another id.
+    Misdirected,
 }
 
 /// Counters since the envelope was created. They saturate.
@@ -259,7 +263,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
 
 impl<A> Peer<A> {
     const fn new(id: Option<NodeId>, address: Option<A>) -> Self {
-        Self { id, address, greeted: None, process: None }
+        Self { id, address, greeted: None, greeting: 0, process: None }
     }
 }
 

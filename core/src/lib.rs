@@ -353,8 +353,6 @@ pub use self::{
 #[doc(hidden)] // For `coracle-server` and the program.
 pub mod internal {
     pub use crate::configuration::encode_configuration;
-    #[cfg(feature = "envelope")]
-    pub use crate::envelope::challenger;
     pub use crate::node::CommandContent;
     pub use crate::raft::Membership;
     #[cfg(feature = "alloc")]

@@ -178,5 +178,6 @@ words! {
         Self::Forged => "the datagram was modified, or its sender lacks the key",
         Self::NotAllowed => "the sender's key does not allow this",
         Self::Full => "the client table is full",
+        Self::Misdirected => "a node with another id has answered the greeting",
     }
 }

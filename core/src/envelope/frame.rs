@@ -171,15 +171,6 @@ impl Meeting {
     }
 }
 
-/// The sender of a challenge that answers this greeting, or `None` for any other datagram. The tag
-/// is not verified.
-#[must_use]
-pub fn challenger(greeting: &[u8], datagram: &[u8]) -> Option<NodeId> {
-    let (greeting, answer) = (Meeting::read(greeting)?, Meeting::read(datagram)?);
-    let is_answer = answer.kind == CHALLENGE && answer.key == greeting.key;
-    (is_answer && answer.echo == greeting.count).then_some(answer.id)
-}
-
 /// The part of XChaCha20's nonce that follows the salt.
 fn nonce(count: u64) -> Nonce {
     let [a, b, c, d, e, f, ..] = count.min(MAX_NUMBER).to_le_bytes();

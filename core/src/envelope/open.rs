@@ -10,7 +10,7 @@ use super::guests::Guest;
 use super::keys::Scope;
 use super::process::Process;
 use super::send::NOBODY;
-use super::{Counter, Envelope, Opened, Refused, TRUST};
+use super::{Counter, Envelope, Opened, Peer, Refused, TRUST};
 use crate::configuration::Address;
 use crate::destination::Destination;
 use crate::status::count;
@@ -144,6 +144,11 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         let Counter { floor, count: counter, .. } = *self.counter(key.scope);
         if answer.echo <= floor || answer.echo > counter {
             return Err(Refused::Late);
+        }
+        // A stray node at a stale address would end the session of the real member with its id.
+        let was_meant = |it: &Peer<A>| it.greeting != answer.echo || it.id == Some(answer.id);
+        if key.scope == Scope::Member && !self.peers.iter().all(was_meant) {
+            return Err(Refused::Misdirected);
         }
         let met = self.meet(from, &answer, subkey, counter)?;
         if !is_challenge {

@@ -48,8 +48,9 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         if !is_due || peer.greeted.is_some_and(|greeted| now.since(greeted) < beat) {
             return None;
         }
-        self.peers.get_mut(at)?.greeted = Some(now);
         let count = self.next_count(key.scope)?;
+        let peer = self.peers.get_mut(at)?;
+        (peer.greeted, peer.greeting) = (Some(now), count);
         let (salt, id) = (self.salt, NodeId(0));
         let greeting = Meeting { kind: GREETING, key, count, salt, id, echo: 0 };
         greeting.seal(&Line { subkey: &self.own_subkey(key)?, to: &NOBODY }, space)

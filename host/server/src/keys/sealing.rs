@@ -3,12 +3,11 @@
 use std::io;
 use std::net::SocketAddr;
 
-use coracle::internal::challenger;
 use coracle::{
     Address, Destination, ENVELOPE_BYTES, ENVELOPE_FRONT, Envelope, MEETING_BYTES, NodeId, Opened,
     Refused, SpareKeys, Ticks,
 };
-use log::{debug, warn};
+use log::warn;
 
 use crate::datagram::Endpoint;
 use crate::keys::keyring::Keyring;
@@ -40,15 +39,6 @@ struct Waiting {
     datagram: Vec<u8>,
     /// The last greeting that it was sent.
     greeting: Option<[u8; MEETING_BYTES]>,
-}
-
-impl Waiting {
-    /// Whether a node with another id has answered the greeting. It may be a stray one at a stale
-    /// address, whose handshake would end the session of the real member with that id.
-    fn is_answered_by_another(&self, datagram: &[u8]) -> bool {
-        let (Some(id), Some(greeting)) = (self.to.id, &self.greeting) else { return false };
-        challenger(greeting, datagram).is_some_and(|sender| sender != id)
-    }
 }
 
 /// The receiver of a datagram.
@@ -190,10 +180,6 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
         transmit: Transmit<'_>,
     ) -> Result<Option<usize>, Refused> {
         self.pass_time(now);
-        if self.waiting.iter().any(|waiting| waiting.is_answered_by_another(datagram)) {
-            debug!("a handshake from {from} is dropped: another member was expected there");
-            return Ok(None);
-        }
         let opened = self.envelope.open(from.remote, datagram);
         // The envelope counts in heartbeats, which may be seconds.
         if CLIENTS > 0 && opened == Err(Refused::Full) && now >= self.sweep_at {
@@ -252,7 +238,8 @@ mod tests {
                 return true;
             }
             for mut answer in answers.drain(..) {
-                sender.open(at, &mut answer, now, &mut |_, it| sent.push(it.to_vec())).unwrap();
+                let opened = sender.open(at, &mut answer, now, &mut |_, it| sent.push(it.to_vec()));
+                assert!(matches!(opened, Ok(None) | Err(Refused::Misdirected)), "{opened:?}");
             }
         }
         false
