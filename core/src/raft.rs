@@ -4,6 +4,7 @@
 //! and call each other's helpers. `step` compares terms once and calls one `on_*` handler.
 
 // Terms, roles and time (section 5.1).
+mod latency;
 mod receive;
 mod role;
 mod time;
@@ -114,6 +115,7 @@ use dead_epoch::Inquiry;
 use fate::AppliedTerms;
 use install::Incoming;
 use invariant::Fault;
+use latency::Latency;
 use link::Link;
 use medium::Medium;
 use membership::Quorums;
@@ -220,8 +222,7 @@ pub struct Raft<M, R, S, const N: usize> {
     timeout: Ticks,
     /// Until then our last leader may be alive, so we vote for no other node (thesis 4.2.3).
     loyal_until: Ticks,
-    /// The broadcast time (section 5.6) measured in the last election or leadership, or zero.
-    broadcast: Ticks,
+    latency: Latency,
     options: Options,
 
     // Snapshots (section 7).

@@ -16,7 +16,6 @@ use rand_core::Rng;
 use super::Raft;
 use super::chunks::ChunkProgress;
 use super::leader::Leader;
-use super::medium;
 use super::progress::Progress;
 use super::role::Role;
 use super::send_snapshot::CatchUp;
@@ -296,8 +295,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// The time allowed for installing: the expected transfer time, plus the time for which our own
     /// storage may stall before we transfer leadership.
     fn installing_span(&self, peer: usize, chunks: &ChunkProgress) -> Ticks {
-        let patience = self.options.timing.election_max.times(medium::PATIENCE);
-        patience.plus(Ticks(self.chunks_span(peer, chunks)))
+        self.stall_time().plus(Ticks(self.chunks_span(peer, chunks)))
     }
 
     /// The expected time to send and store the snapshot.

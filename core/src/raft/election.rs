@@ -4,7 +4,7 @@ use rand_core::Rng;
 
 use super::Raft;
 use super::link::{Link, Owed};
-use super::role::{Campaign, Role, VOTE_PATIENCE};
+use super::role::{Campaign, Role};
 use super::transfer::DECLINED;
 use crate::log::Memory;
 use crate::message::{VoteReply, VoteRequest};
@@ -48,7 +48,7 @@ impl PreVoteRound {
     ///
     /// There are two reasons for one. If the replies took longer than the shortest election
     /// timeout, the network is slow or was partitioned, and another round measures the current
-    /// broadcast time. And if two nodes campaign at once, one of them runs another round, during
+    /// round trip. And if two nodes campaign at once, one of them runs another round, during
     /// which the other's vote request arrives, whatever the latency. Otherwise they would split the
     /// vote every time when the latency exceeds the spread of election timeouts. A node yields only
     /// a few times, because its rival may have no majority.
@@ -167,7 +167,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 if took < self.options.timing.election_min { Ticks(0) } else { took };
         } else if !campaign.is_handover {
             // The vote may be split, and the silent voters dead.
-            campaign.patience = campaign.patience.min(self.broadcast.times(VOTE_PATIENCE));
+            campaign.patience = campaign.patience.min(self.latency.reply_time());
         }
         let ends_at = campaign.ends_at(self.timeout);
         self.arm(ends_at);
@@ -185,7 +185,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if let Some(next) = round.next(self.now, timing.election_min).filter(|_| !is_alone) {
             return self.ask_again(next);
         }
-        self.broadcast = self.now.since(round.began).min(timing.longest_broadcast());
+        self.latency.on_round_trip(self.now.since(round.began), &timing);
         self.become_candidate(false);
     }
 
@@ -219,14 +219,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     pub(super) fn on_vote_durable(&mut self) {
         match &mut self.role {
             Role::Follower(follower) if follower.leader.is_none() && self.hard.vote.is_some() => {
-                let took = self.now.since(follower.began);
-                follower.since = self.now.plus(took.min(self.options.timing.election_max));
+                let took = self.latency.write().min(self.options.timing.election_max);
+                follower.since = self.now.plus(took);
             }
             Role::Candidate(campaign) => {
-                let took = self.now.since(campaign.since);
-                self.broadcast =
-                    self.broadcast.max(took).min(self.options.timing.longest_broadcast());
-                campaign.patience = campaign.patience.max(self.broadcast.times(VOTE_PATIENCE));
+                campaign.patience = campaign.patience.max(self.latency.reply_time());
             }
             Role::Blank(_) | Role::Follower(_) | Role::PreCandidate(_) | Role::Leader(_) => {}
         }
@@ -238,11 +235,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && self.durability.is_hard_durable()
             && self.quorums.has_quorum(campaign.granted)
         {
-            // Either round may have been delayed, so the shorter one bounds the broadcast time.
-            // After a leadership transfer there was no pre-vote round.
-            let longest = self.options.timing.longest_broadcast();
-            let before = if campaign.is_handover { longest } else { self.broadcast };
-            self.broadcast = before.min(self.now.since(campaign.since));
+            // Either round may have been delayed, so the shorter one bounds the round trip. After a
+            // leadership transfer there was no pre-vote round.
+            let before =
+                if campaign.is_handover { Ticks::NEVER } else { self.latency.round_trip() };
+            let took = before.min(self.now.since(campaign.since));
+            self.latency.on_round_trip(took, &self.options.timing);
             self.become_leader();
         }
     }

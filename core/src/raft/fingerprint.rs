@@ -112,7 +112,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             Role::Leader(leader) => {
                 hash.add(5);
                 hash.add(leader.first.0);
-                hash.add(self.succession_time().0);
+                hash.add(self.succession_time(Ticks(0)).0);
+                hash.add(self.snapshot_time().0);
                 hash.add(u64::from(leader.gone.bits()));
                 hash.add(u64::from(leader.chunks_left) | u64::from(leader.chunk_turn) << 16);
                 hash.add(u64::from(leader.may_lease));

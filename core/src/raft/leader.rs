@@ -30,8 +30,6 @@ pub(crate) struct Leader<const N: usize> {
     pub(crate) heartbeat_at: Ticks,
     /// When to check that a quorum still responds.
     pub(crate) quorum_at: Ticks,
-    /// The broadcast time of our election. Unlike that of heartbeats, it includes a write.
-    pub(crate) election_took: Ticks,
     /// The read round in progress.
     pub(crate) round: Option<Round>,
     /// The snapshot chunks that may still be sent before the next heartbeat.
@@ -61,7 +59,6 @@ impl<const N: usize> Leader<N> {
             first,
             heartbeat_at: now.plus(timing.heartbeat),
             quorum_at: now.plus(timing.election_min),
-            election_took: Ticks(0),
             round: None,
             chunks_left: chunks,
             chunk_turn: 0,
@@ -132,10 +129,10 @@ pub(crate) const NO_ENTRY: Index = Index(u64::MAX);
 /// The index of a cluster's initial configuration.
 const FOUNDERS: Index = Index(1);
 
-/// After a loss, each datagram repeats the previous run for this many heartbeats or broadcast
-/// times, whichever is longer.
+/// After a loss, each datagram repeats the previous run for this many heartbeats or round
+/// trips, whichever is longer.
 const LOSSY_HEARTBEATS: u64 = 20;
-const LOSSY_BROADCASTS: u64 = 4;
+const LOSSY_ROUND_TRIPS: u64 = 4;
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Handles an append reply of the current term.
@@ -228,7 +225,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if has_log && !progress.has_in_flight() {
             progress.timer.settle();
         } else if has_log && is_news {
-            let limits = Limits::new(&self.options.timing, self.broadcast);
+            let limits = Limits::new(&self.options.timing, self.latency.round_trip());
             progress.timer.restart(self.now, progress.patience(self.now, limits));
             self.wake = self.wake.min(progress.timer.at());
         }
@@ -364,13 +361,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Until when datagrams repeat the previous run, after a loss now.
     fn lossy_until(&self) -> Ticks {
         let heartbeats = self.options.timing.heartbeat.times(LOSSY_HEARTBEATS);
-        self.now.plus(heartbeats.max(self.broadcast.times(LOSSY_BROADCASTS)))
+        self.now.plus(heartbeats.max(self.latency.round_trip().times(LOSSY_ROUND_TRIPS)))
     }
 
     /// The bounds of the retransmission timeout for appends and chunks.
     #[inline]
     pub(super) fn retransmission(&self) -> Limits {
-        Limits::new(&self.options.timing, self.broadcast)
+        Limits::new(&self.options.timing, self.latency.round_trip())
     }
 
     /// Queues due heartbeats and retransmissions.
@@ -383,7 +380,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             leader.chunks_left = self.options.snapshot_chunks;
             leader.heartbeat_at = now.plus(heartbeat);
             count(&mut self.counters.heartbeats);
-            self.broadcast = leader.slowest_round_trip().unwrap_or(self.broadcast);
+            if let Some(slowest) = leader.slowest_round_trip() {
+                self.latency.on_round_trip(slowest, &self.options.timing);
+            }
         }
         let is_round = leader.round.is_some();
         let peers = leader.progress.iter_mut().zip(&self.links).enumerate();

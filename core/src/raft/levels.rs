@@ -82,7 +82,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// level. A member that answers heartbeats must confirm its level, since it may have been
     /// downgraded.
     pub(crate) fn is_down_with_level(&self, member: MemberId, level: u8) -> bool {
-        let limit = self.shortest_election().max(self.broadcast).times(2);
+        let limit = self.shortest_election().max(self.latency.round_trip()).times(2);
         member.incarnation.level() >= level
             && self.contact_with(member).is_some_and(|(silence, _)| silence >= limit)
     }

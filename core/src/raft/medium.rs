@@ -8,7 +8,6 @@
 use rand_core::Rng;
 
 use super::Raft;
-use super::role::Role;
 use crate::log::Memory;
 use crate::peer_set::PeerSet;
 use crate::seal::Seal;
@@ -26,10 +25,6 @@ pub(crate) struct Medium {
     /// multiples of the stall timeout.
     asked_at: Ticks,
     pause: u8,
-    /// Whether the pending write, and the last completed one, were seen pending at a heartbeat that
-    /// found no progress. A quick write rarely is, and then only makes the leader more patient.
-    is_late: bool,
-    was_late: bool,
 }
 
 impl Medium {
@@ -39,30 +34,20 @@ impl Medium {
         unhealthy_since: Ticks::NEVER,
         asked_at: Ticks(0),
         pause: 0,
-        is_late: false,
-        was_late: false,
     };
 
     /// Gives a new leader the whole stall timeout, so that it can commit and serve reads first.
     pub(crate) const fn begin_term(&mut self) {
-        (self.unhealthy_since, self.is_late, self.was_late) = (Ticks::NEVER, false, false);
+        self.unhealthy_since = Ticks::NEVER;
     }
 
     /// The state to include in a fingerprint.
-    pub(crate) fn fingerprint_words(&self, now: Ticks) -> [u64; 7] {
-        let Self { durable, saving, unhealthy_since, asked_at, pause, is_late, was_late } = *self;
+    pub(crate) fn fingerprint_words(&self, now: Ticks) -> [u64; 5] {
+        let Self { durable, saving, unhealthy_since, asked_at, pause } = *self;
         let unhealthy_for =
             if unhealthy_since == Ticks::NEVER { Ticks::NEVER } else { now.since(unhealthy_since) };
         let asked_for = if pause == 0 { 0 } else { now.since(asked_at).0 };
-        [
-            durable.0,
-            saving.0,
-            unhealthy_for.0,
-            asked_for,
-            pause.into(),
-            is_late.into(),
-            was_late.into(),
-        ]
+        [durable.0, saving.0, unhealthy_for.0, asked_for, pause.into()]
     }
 }
 
@@ -75,34 +60,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Whether the log is full because the storage had no space for a snapshot.
     pub(crate) fn lacks_snapshot(&self) -> bool {
         self.snapshot_retry_at > Ticks(0) && self.log.is_pressed()
-    }
-
-    /// The time that a healthy member may need to store an entry, which may wait for a write in
-    /// progress and then for its own. The leader estimates it from its election.
-    #[inline(never)]
-    pub(super) fn write_time(&self) -> Ticks {
-        let Role::Leader(leader) = &self.role else { return Ticks(0) };
-        leader.election_took.times(2).min(self.options.timing.election_max.times(PATIENCE))
-    }
-
-    /// The time that a healthy member may need to replace a small snapshot. That takes about six
-    /// syncs.
-    #[inline(never)]
-    pub(super) fn snapshot_time(&self) -> Ticks {
-        // With quick writes, it was the network that slowed the election.
-        if !self.medium.was_late {
-            return Ticks(0);
-        }
-        self.write_time().times(6).min(self.options.timing.election_max.times(3 * PATIENCE))
-    }
-
-    /// The time that a successor may need to store what it lacks, after a snapshot if its log is full.
-    /// Our election may have been quick by luck, so a slow write since then counts too.
-    pub(super) fn catch_up_time(&self) -> Ticks {
-        match self.medium.was_late {
-            true => self.options.timing.election_max.times(PATIENCE).plus(self.snapshot_time()),
-            false => self.write_time(),
-        }
     }
 
     /// Records that the snapshot being saved has made progress, so that it does not count as a stall.
@@ -127,10 +84,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         } else {
             is_unwritten && self.medium.saving == Index::ZERO
         };
-        if durable != self.medium.durable {
-            self.medium.was_late = self.medium.is_late;
-        }
-        self.medium.is_late = is_unwritten;
         (self.medium.durable, self.medium.saving) = (durable, saving);
         if !is_stuck && !self.is_medium_full() {
             // The delay grows only while leadership circulates among members that are all full.
@@ -138,7 +91,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 (Ticks::NEVER, self.medium.pause.min(PAUSE));
             return;
         }
-        let patience = self.options.timing.election_max.times(PATIENCE);
+        let patience = self.stall_time();
         self.medium.unhealthy_since = self.medium.unhealthy_since.min(self.now);
         // Where all disks are slow, a successor would stall just as long.
         let allowed = patience.plus(self.snapshot_time());
@@ -177,9 +130,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         matched > self.durability.durable_last() || matched == self.log.last().index
     }
 }
-
-/// The stall timeout, in multiples of the longest election timeout.
-pub(super) const PATIENCE: u64 = 4;
 
 /// The delay after a failed transfer, in stall timeouts. While the storage is full, it doubles with
 /// each attempt.

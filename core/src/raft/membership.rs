@@ -214,7 +214,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let leaves_at = self.now.plus(self.options.timing.election_max.times(GRACE));
         for (peer, link) in self.links.iter_mut().enumerate().filter(|(_, link)| !link.is_named) {
             if link.leaves_at == Ticks::NEVER {
-                link.leaves_at = leaves_at.plus(self.broadcast.times(4));
+                link.leaves_at = leaves_at.plus(self.latency.broadcast().times(4));
             }
             if link.leaves_at > self.now {
                 leaving.insert(peer);

@@ -124,6 +124,12 @@ impl Durability {
         self.hard_durable == self.hard
     }
 
+    /// Whether entries or a vote await their receipt.
+    #[inline]
+    fn is_busy(&self) -> bool {
+        self.durable < self.submitted || !self.is_hard_durable()
+    }
+
     #[inline]
     pub(crate) fn has_work(&self, last: Index) -> bool {
         self.hard_submitted != self.hard || self.submitted < last
@@ -201,6 +207,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if !self.durability.confirm(receipt) {
             count(&mut self.counters.late_receipts);
         }
+        self.latency.on_written(self.now, self.durability.is_busy(), &self.options.timing);
         if !was_hard_durable && self.durability.is_hard_durable() {
             self.on_vote_durable();
         }
@@ -268,6 +275,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     pub(super) fn submit_write(&mut self) -> Receipt {
+        self.latency.on_submitted(self.now);
         self.durability.submit(self.log.last())
     }
 }

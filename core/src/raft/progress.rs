@@ -213,13 +213,13 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// An unmeasured follower may be as distant as the others, so the ceiling allows for the
-    /// broadcast time.
+    /// An unmeasured follower may be as distant as the others, so the ceiling allows for
+    /// their round trip.
     #[cfg_attr(target_pointer_width = "64", inline)]
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
-    pub(crate) fn new(timing: &Timing, broadcast: Ticks) -> Self {
+    pub(crate) fn new(timing: &Timing, round_trip: Ticks) -> Self {
         let Timing { retransmit_min, heartbeat, .. } = *timing;
-        let ceiling = heartbeat.max(broadcast.plus(Ticks(broadcast.0 / 2)));
+        let ceiling = heartbeat.max(round_trip.plus(Ticks(round_trip.0 / 2)));
         let calm_floor = retransmit_min.max(Ticks(heartbeat.0 / CALM_PART));
         Self { floor: retransmit_min, calm_floor, ceiling }
     }

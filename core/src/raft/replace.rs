@@ -65,7 +65,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let nonce = Nonce(nonzero(&mut self.random));
         let (now, configuration) = (self.now, self.configuration.index);
         let heartbeat = self.options.timing.heartbeat;
-        let shortest = heartbeat.max(self.broadcast).times(2);
+        let shortest = heartbeat.max(self.latency.round_trip()).times(2);
         let Role::Leader(leader) = &mut self.role else { return false };
         // Two incarnations that send hellos in turn must not cancel each other's challenge. But one
         // that cannot be added must not lock the others out.
@@ -139,7 +139,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let Some((_, own)) = there().find(|(link, _)| link.is(recruit.member)) else {
             return false;
         };
-        let silence = self.options.timing.election_max.max(self.broadcast).times(2);
+        let silence = self.options.timing.election_max.max(self.latency.round_trip()).times(2);
         leader.transfer.is_none() && there().any(|(_, it)| it.heard_at > own.heard_at.plus(silence))
     }
 
@@ -240,6 +240,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 }
 
-/// The longest timeout of a challenge in heartbeats, since the answer may be lost. A long broadcast
-/// time raises it.
+/// The longest timeout of a challenge in heartbeats, since the answer may be lost. A long round
+/// trip raises it.
 const LONGEST_WAIT: u64 = 32;

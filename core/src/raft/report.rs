@@ -19,16 +19,6 @@ use crate::status::{
 use crate::types::{ClusterId, EntryId, HardState, Index, Term, Ticks};
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// The broadcast time (section 5.6): a round trip to the voters, as measured in the last
-    /// election or leadership, or zero.
-    ///
-    /// Candidates and new leaders wait longer for replies when it is long.
-    #[doc(hidden)] // For `coracle-server`.
-    #[must_use]
-    pub const fn broadcast_time(&self) -> Ticks {
-        self.broadcast
-    }
-
     /// The status of the node.
     #[must_use]
     pub fn status(&self) -> Status {

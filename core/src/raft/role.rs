@@ -37,8 +37,6 @@ pub(crate) struct Follower {
     pub(crate) leader: Option<usize>,
     /// When the election timer started: on hearing the leader, or on granting a vote.
     pub(crate) since: Ticks,
-    /// The first value of `since`, for measuring how long a vote takes to store.
-    pub(crate) began: Ticks,
     /// The log matches the leader's up to here. Never below the commit index.
     pub(crate) verified: Index,
     /// The datagram number of the leader's newest append.
@@ -52,7 +50,7 @@ pub(crate) struct Follower {
 impl Follower {
     /// A follower whose log matches the leader's up to `verified`.
     pub(crate) const fn new(leader: Option<usize>, since: Ticks, verified: Index) -> Self {
-        Self { leader, since, began: since, verified, newest: 0, told: Index::ZERO, promise: None }
+        Self { leader, since, verified, newest: 0, told: Index::ZERO, promise: None }
     }
 }
 
@@ -211,11 +209,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let campaign = self.begin_campaign(PreVoteRound::first(term, self.now));
         let is_repeated = matches!(&self.role, Role::PreCandidate(before) if before.is_repeated);
         let patience = if is_handover || is_repeated {
-            // A transfer has no pre-vote round to measure the broadcast time, and no such round
+            // A transfer has no pre-vote round to measure the network, and no such round
             // measures the voters' disks, which may be why the last campaign failed.
             self.options.timing.longest_broadcast()
         } else {
-            self.broadcast.times(VOTE_PATIENCE)
+            self.latency.reply_time()
         };
         self.role = Role::Candidate(Campaign { is_handover, patience, is_repeated, ..campaign });
         self.count_votes();
@@ -292,12 +290,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let unheard = self.unheard_servers();
         self.role = Role::Leader(Leader::new(first, self.now, &self.options.timing, chunks));
         if let Role::Leader(leader) = &mut self.role {
-            leader.election_took = self.broadcast;
             for peer in 0..self.links.len() {
                 leader.track(peer, next, self.now);
             }
             // Allow time for the first replies to arrive.
-            leader.quorum_at = leader.quorum_at.max(self.now.plus(self.broadcast.times(2)));
+            leader.quorum_at =
+                leader.quorum_at.max(self.now.plus(self.latency.broadcast().times(2)));
         }
         self.count_silence_of(unheard);
         self.medium.begin_term();
@@ -307,6 +305,3 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.maybe_commit();
     }
 }
-
-/// How many broadcast times a candidate waits beyond its election timeout, to allow for retries.
-pub(super) const VOTE_PATIENCE: u64 = 3;

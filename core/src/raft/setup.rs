@@ -13,6 +13,7 @@ use super::dead_epoch::Inquiry;
 use super::fate::AppliedTerms;
 use super::formation::Formation;
 use super::invariant::Fault;
+use super::latency::Latency;
 use super::link::ids_hash;
 use super::medium::Medium;
 use super::membership::Quorums;
@@ -166,7 +167,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             loyal_until: Ticks(0),
             promise_microseconds: 0,
             pre_vote_term: Term(0),
-            broadcast: Ticks(0),
+            latency: Latency::UNKNOWN,
             others: Vec::new(),
             links: Vec::new(),
             inquiry: Inquiry::default(),

@@ -160,18 +160,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Checks that a quorum still responds, then runs the leader's other timers.
     fn on_leader_time(&mut self) {
         let Role::Leader(leader) = &mut self.role else { return };
-        let election_max = self.options.timing.election_max;
-        // The first check allows for the duration of the election, which a hung disk inflates.
-        if leader.election_took > election_max {
-            let span = election_max.max(self.broadcast);
-            let is_distant = leader.quorum_at > self.now.plus(span.times(2));
-            if is_distant && self.quorums.has_quorum(leader.timed()) {
-                leader.quorum_at = self.now.plus(span);
-            }
+        let (timing, round_trip) = (&self.options.timing, self.latency.round_trip());
+        // The first check allows for slow writes, but only until a quorum has answered.
+        let soon = self.now.plus(timing.election_max.max(round_trip));
+        if leader.quorum_at > soon && self.quorums.has_quorum(leader.timed()) {
+            leader.quorum_at = soon;
         }
         if self.now >= leader.quorum_at {
             // On a slow network, replies may be further apart than an election timeout.
-            let span = self.options.timing.election_min.max(self.broadcast);
+            let span = timing.election_min.max(round_trip);
             leader.quorum_at = self.now.plus(span);
             let since = self.now.since(span);
             // A silent follower may have restarted and forgotten our tag.

@@ -45,8 +45,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// declines because it [never leads](Self::never_lead), the next one takes its place.
     ///
     /// The node refuses proposals until the successor leads or the transfer times out. The timeout
-    /// is the shortest election timeout or three broadcast times, whichever is longer. It is extended
-    /// if our own election or our last write was slow.
+    /// is the shortest election timeout or six round trips, whichever is longer. It is extended
+    /// if recent writes were slow.
     ///
     /// # Errors
     /// [`TransferError`]: nothing has changed.
@@ -90,7 +90,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 peer
             }
         };
-        self.begin_transfer(peer, self.catch_up_time());
+        // The successor may have to store what it lacks, after a snapshot if its log is full.
+        self.begin_transfer(peer, self.write_time().plus(self.snapshot_time()));
         if let Role::Leader(Leader { transfer: Some(transfer), .. }) = &mut self.role {
             transfer.needs_log = needs_log;
             if to.is_some() {
@@ -143,25 +144,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     pub(super) fn begin_transfer(&mut self, peer: usize, to_catch_up: Ticks) {
         count(&mut self.counters.transfers);
         self.end_lease();
-        let ends_at = self.succession_deadline().plus(to_catch_up);
+        let ends_at = self.now.plus(self.succession_time(to_catch_up));
         let others = self.everybody();
         let Role::Leader(leader) = &mut self.role else { return };
         leader.transfer = Some(Transfer { peer, ends_at, is_told: false, needs_log: true, others });
         self.sends.insert(peer);
         self.arm(ends_at);
-    }
-
-    /// The deadline for a `TimeoutNow` sent now, the election, and the successor's first append.
-    fn succession_deadline(&self) -> Ticks {
-        self.now.plus(self.succession_time())
-    }
-
-    /// The successor is silent while it stores its vote, which may take as long as ours did.
-    pub(super) fn succession_time(&self) -> Ticks {
-        let timing = &self.options.timing;
-        let took = if let Role::Leader(it) = &self.role { it.election_took } else { Ticks(0) };
-        let slowest = self.broadcast.max(took.min(timing.election_max));
-        timing.election_min.max(slowest.times(3))
     }
 
     /// Whether this voter was heard recently and lacks at most a window of committed entries. The
@@ -206,7 +194,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// pending heartbeat is dropped: it could overtake this datagram.
     pub(super) fn write_timeout_now(&mut self, peer: usize, buffer: &mut [u8]) -> Option<usize> {
         // The successor has caught up, so the extra time for that no longer applies.
-        let deadline = self.succession_deadline();
+        let deadline = self.now.plus(self.succession_time(Ticks(0)));
         self.arm(deadline);
         if let Role::Leader(leader) = &mut self.role
             && let Some(transfer) = &mut leader.transfer

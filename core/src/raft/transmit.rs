@@ -298,7 +298,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
         }
         if sent.is_some() || leader.round.is_some() {
-            let (now, limits) = (self.now, Limits::new(&self.options.timing, self.broadcast));
+            let (now, limits) =
+                (self.now, Limits::new(&self.options.timing, self.latency.round_trip()));
             progress.timer.sent(number, now);
             progress.timer.start(now, progress.patience(now, limits));
             self.wake = self.wake.min(progress.timer.at());

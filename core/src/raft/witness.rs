@@ -97,7 +97,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// they answer the first heartbeat.
     pub(super) fn count_silence_of(&mut self, unheard: PeerSet) {
         let timing = &self.options.timing;
-        let first_answer = timing.heartbeat.max(self.broadcast.times(2));
+        let first_answer = timing.heartbeat.max(self.latency.broadcast().times(2));
         let silent_since = self.now.since(timing.election_min.since(first_answer));
         let Role::Leader(leader) = &mut self.role else { return };
         for (peer, progress) in leader.progress.iter_mut().enumerate() {

@@ -310,7 +310,7 @@ pub fn a_leader_with_a_slow_disk_gives_its_successor_time_to_store_its_vote() {
 }
 
 /// On slow disks, a successor whose log is full needs the time for a snapshot before it catches up.
-pub fn a_leader_whose_last_write_was_slow_waits_longer_for_its_successor_to_catch_up() {
+pub fn a_leader_whose_writes_were_slow_waits_longer_for_its_successor_to_catch_up() {
     let cases = [(false, false), (false, true), (true, false), (true, true)];
     let waits = cases.map(|(was_slow, is_slow)| {
         let (mut bench, mut sent) =
@@ -341,7 +341,8 @@ pub fn a_leader_whose_last_write_was_slow_waits_longer_for_its_successor_to_catc
         }
         waited / ELECTION_MAX.0
     });
-    assert_eq!(waits, [0, 4, 7, 19]);
+    // Eighteen write times, but at most twenty election timeouts.
+    assert_eq!(waits, [0, 8, 20, 20]);
 }
 
 /// The order is stale if a later append overtakes it, and the transfer may last only two heartbeats.

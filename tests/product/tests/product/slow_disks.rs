@@ -53,6 +53,7 @@ fn two_slow_servers_and_a_witness_keep_two_copies() {
         let outcome = Sim::run(seed, Trace::On, |sim| {
             two_and_a_witness(sim, &slow());
             // A new data directory takes several syncs, during which a server may count as gone.
+            set(sim, "key", "first");
             let losses = || [1, 2].map(|id| sim.log(id).matches("for gone").count());
             let before = losses();
             hand_to(sim, 3 - until_leader(sim));

@@ -46,7 +46,7 @@ fn is_handing_over(bench: &Bench) -> bool {
 
 #[test]
 fn a_slow_election_delays_the_first_quorum_check_only_until_round_trips_are_known() {
-    for (answering, beats) in [(&[][..], 40), (&[ONE], 8)] {
+    for (answering, beats) in [(&[][..], 40), (&[ONE], 7)] {
         let mut bench = Bench::follower(&[1]);
         let sent = elect(&mut bench, 200, &[ONE, THREE]);
         answer(&mut bench, &sent, answering);
@@ -55,10 +55,13 @@ fn a_slow_election_delays_the_first_quorum_check_only_until_round_trips_are_know
     }
 }
 
-/// The stall timeout is 24 heartbeats. Twelve elections are added, but at most three such timeouts.
+/// The stall timeout is 24 heartbeats. Twelve write times are added, but at most three such timeouts.
+/// A quick write lowers the write time by a sixteenth.
 #[test]
 fn a_leader_whose_writes_have_been_slow_bears_a_longer_stall() {
-    for (took, write_beats, beats) in [(20, 0, 25), (20, 2, 25 + 24), (100, 2, 25 + 72)] {
+    for (took, write_beats, beats) in
+        [(0, 0, 25), (20, 0, 25 + 22), (0, 2, 25 + 24), (100, 2, 25 + 72)]
+    {
         let mut bench = Bench::follower(&[1]);
         let sent = elect(&mut bench, took, &[ONE, THREE]);
         answer(&mut bench, &sent, &[ONE, THREE]);
@@ -132,7 +135,7 @@ fn is_alone(bench: &Bench) -> bool {
 #[test]
 fn a_silent_server_is_given_the_time_for_a_write_only_while_it_may_be_storing_a_term() {
     for (has_answered, is_successor, beats) in
-        [(false, false, 10), (true, false, 3), (true, true, 10)]
+        [(false, false, 15), (true, false, 3), (true, true, 15)]
     {
         let mut bench = server();
         let sent = elect(&mut bench, 50, &[ONE, THREE]);
