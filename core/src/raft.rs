@@ -13,6 +13,7 @@ mod time;
 mod election;
 mod lend;
 mod transfer;
+pub(crate) mod voter;
 
 // Log replication (sections 5.3 and 5.4).
 mod fate;

@@ -16,14 +16,14 @@ use rand_core::Rng;
 use crate::destination::Destination;
 use crate::message::Promise;
 use crate::options::{Options, SetupError};
+use crate::raft::voter::{Rounds, check_introduction};
 use crate::raft::{BufferTooSmall, Dropped, ids_hash, promise_microseconds};
 use crate::seal::Seal;
 use crate::sort::sort;
 use crate::status::SpareKeys;
 use crate::types::{EntryId, Epoch, HardState, Incarnation, MemberId, NodeId, Nonce, Ticks, Told};
 use crate::wire::body::Kind;
-use crate::wire::{self, ClientRoute, Header, Introduction, Route};
-use epoch::Round;
+use crate::wire::{self, ClientRoute, Header, Route};
 use record::Progress;
 use servers::{Owed, Server};
 
@@ -99,7 +99,7 @@ pub struct Witness<A, R, S, const N: usize> {
     needed_at: Ticks,
     /// When to send hellos, unless a leader is heard.
     ask_at: Ticks,
-    round: Round,
+    rounds: Rounds,
     /// The number of the last datagram sent to anyone.
     number: u64,
     /// The last client to ask. It is told the leader, or the witness's status.
@@ -213,7 +213,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
             pause: Ticks(0),
             needed_at: Ticks(0),
             ask_at: Ticks(0),
-            round: Round::default(),
+            rounds: Rounds::default(),
             number: 0,
             client: None,
             key: 0,
@@ -286,7 +286,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
                 place
             }
             Route::Full(introduction) => {
-                self.check_introduction(&introduction, kind)?;
+                check_introduction(&introduction, kind, self.member(), &self.options)?;
                 let body = open(&self.seal)?;
                 self.step_full(header.number, &introduction, kind, body)?
             }
@@ -314,18 +314,6 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
     #[inline(always)]
     pub fn receive(&mut self, from: A, datagram: &[u8]) -> Result<Option<NodeId>, Dropped> {
         self.step(from, datagram)
-    }
-
-    /// Checks that the datagram is addressed to us, and comes from another node.
-    fn check_introduction(&self, introduction: &Introduction, kind: Kind) -> Result<(), Dropped> {
-        let Introduction { cluster, from, to, .. } = *introduction;
-        let is_open = kind == Kind::Hello && to.incarnation.0 == 0;
-        let is_ours = to.id == self.options.id && (to == self.member() || is_open);
-        if cluster != self.options.cluster || !is_ours {
-            return Err(Dropped::Misdirected);
-        }
-        let is_other = from.has_incarnation() && from.id != self.options.id;
-        is_other.then_some(()).ok_or(Dropped::UnknownSender)
     }
 
     /// Returns the next action. Writes come before the datagrams that depend on them.

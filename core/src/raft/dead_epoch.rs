@@ -10,9 +10,9 @@
 
 use rand_core::Rng;
 
-use super::formation::REPEATS;
 use super::link::Owed;
 use super::role::Role;
+use super::voter::Rounds;
 use super::{Raft, nonzero};
 use crate::configuration::{Member, Part};
 use crate::log::{EntryKind, Memory};
@@ -25,14 +25,7 @@ use crate::types::{EntryId, Epoch, Incarnation, Index, MemberId, NodeId, Nonce, 
 /// The state of the rounds. The answers are stored in the links.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Inquiry {
-    /// The current round's nonce; zero before the first round.
-    nonce: Nonce,
-    /// The retries left in this round.
-    repeats: u8,
-    /// Whether every node answered the previous round.
-    has_earlier: bool,
-    /// Whether any answer differs from the previous round's.
-    has_changed: bool,
+    rounds: Rounds,
     /// Whether two rounds have shown that no node can reach a majority.
     pub(crate) is_dead: bool,
     /// The witnesses that have seen a later entry than this one, which was our last.
@@ -43,17 +36,9 @@ pub(crate) struct Inquiry {
 
 impl Inquiry {
     /// The state to include in a fingerprint.
-    pub(crate) fn fingerprint_words(self) -> [u64; 5] {
-        let Self { nonce, repeats, has_earlier, has_changed, is_dead, ahead, .. } = self;
-        let flags = [has_earlier, has_changed, is_dead].map(u64::from);
-        let [has_earlier, has_changed, is_dead] = flags;
-        [
-            nonce.0,
-            u64::from(repeats) | u64::from(ahead.0.bits()) << 8,
-            has_earlier,
-            has_changed,
-            is_dead,
-        ]
+    pub(crate) fn fingerprint_words(self) -> [u64; 6] {
+        let [a, b, c, d] = self.rounds.fingerprint_words();
+        [a, b, c, d, self.ahead.0.bits().into(), self.is_dead.into()]
     }
 }
 
@@ -93,27 +78,19 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if self.is_removed() || self.options.is_joining && self.listing().is_none() {
             return;
         }
-        let Inquiry { nonce, repeats, .. } = self.inquiry;
-        if nonce.0 == 0 || repeats == 0 || self.is_round_complete() {
-            self.begin_questions();
+        let is_complete = self.is_round_complete();
+        if is_complete || !self.inquiry.rounds.retry() {
+            self.inquiry.rounds.begin(Nonce(nonzero(&mut self.random)), is_complete);
+            self.links.iter_mut().for_each(|link| link.seen.is_current = false);
         }
-        self.inquiry.repeats = self.inquiry.repeats.saturating_sub(1);
         self.inquiry.asked_at = self.now;
-        let nonce = self.inquiry.nonce;
+        let nonce = self.inquiry.rounds.nonce;
         for peer in 0..self.links.len() {
             let is_asked = self.links.get(peer).is_some_and(|link| !link.seen.is_current);
             if is_asked && self.is_first_of_id(peer) {
                 self.owe(peer, Owed::Question { to: Incarnation(0), nonce });
             }
         }
-    }
-
-    fn begin_questions(&mut self) {
-        let has_earlier = self.inquiry.nonce.0 != 0 && self.is_round_complete();
-        let nonce = Nonce(nonzero(&mut self.random));
-        self.inquiry =
-            Inquiry { nonce, repeats: REPEATS, has_earlier, has_changed: false, ..self.inquiry };
-        self.links.iter_mut().for_each(|link| link.seen.is_current = false);
     }
 
     fn is_round_complete(&self) -> bool {
@@ -174,13 +151,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Handles an answer, and returns whether it belongs to the current round.
     pub(super) fn on_answer(&mut self, from: MemberId, reply: &HelloReply) -> bool {
-        let inquiry = &mut self.inquiry;
-        if inquiry.nonce.0 == 0 {
-            return false;
-        }
-        if reply.nonce != inquiry.nonce {
-            // Rounds are too short for the network, so this one waits for its answers.
-            inquiry.repeats = REPEATS;
+        let rounds = &mut self.inquiry.rounds;
+        if !rounds.takes(reply.nonce) {
             return false;
         }
         let ours = self.hard.epoch;
@@ -200,7 +172,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         };
         let Some(link) = self.links.iter_mut().find(|link| link.id == from.id) else { return true };
         let seen = Seen { incarnation: from.incarnation, epoch, has_no_hope, is_current: true };
-        inquiry.has_changed |= Seen { is_current: true, ..link.seen } != seen;
+        rounds.has_changed |= Seen { is_current: true, ..link.seen } != seen;
         link.seen = seen;
         self.judge();
         true
@@ -208,13 +180,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Decides whether the last two rounds prove that the epoch is dead.
     fn judge(&mut self) {
-        let Inquiry { has_earlier, has_changed, .. } = self.inquiry;
         let nobody_hopes = || {
             let mut links = self.links.iter().enumerate();
             links.all(|(peer, link)| link.seen.has_no_hope || !self.needs_answer_of(peer))
         };
-        let is_dead = has_earlier
-            && !has_changed
+        let is_dead = self.inquiry.rounds.is_steady()
             && !self.links.is_empty()
             && self.is_round_complete()
             && nobody_hopes()

@@ -6,12 +6,13 @@ use super::Raft;
 use super::link::{Link, Owed};
 use super::role::{Campaign, Role};
 use super::transfer::DECLINED;
+use super::voter::Voter;
 use crate::log::Memory;
 use crate::message::{VoteReply, VoteRequest};
 use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::count;
-use crate::types::{EntryId, Term, Ticks};
+use crate::types::{Term, Ticks};
 
 /// A voter's decision that has not been sent yet.
 #[derive(Clone, Copy, Debug)]
@@ -76,9 +77,7 @@ impl PreVoteRound {
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Replies whether we would vote, without changing the term or the vote.
     pub(super) fn on_pre_vote(&mut self, peer: usize, request: VoteRequest) {
-        let granted = request.term > self.hard.term
-            && self.is_up_to_date(request.last)
-            && !self.hears_leader();
+        let granted = self.voter().grants_pre_vote(&request);
         let (last, id) = (self.log.last(), self.options.id);
         if let (Role::PreCandidate(campaign), Some(link)) = (&mut self.role, self.links.get(peer)) {
             let is_first = request.last > last || request.last == last && link.id < id;
@@ -92,16 +91,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Handles a vote request of our term or an earlier one, and queues the reply. The caller has
-    /// checked that we hear no leader, or that the leader told the candidate to campaign.
-    ///
-    /// Grants at most one vote per term (section 5.2), and only to a log at least as new as ours
-    /// (section 5.4.1). Granting restarts the election timer.
+    /// Handles a vote request and queues the reply. Granting restarts the election timer.
     pub(super) fn on_vote(&mut self, peer: usize, request: VoteRequest) {
         let Some(candidate) = self.links.get(peer).map(Link::member) else { return };
-        let granted = request.term == self.hard.term
-            && self.hard.vote.is_none_or(|vote| vote == candidate)
-            && self.is_up_to_date(request.last);
+        if self.voter().heeds(&request) {
+            self.reach_term(request.term);
+        }
+        let granted = self.voter().grants_vote(&request, candidate, self.leader().is_some());
+        let Some(granted) = granted else { return };
         if granted && self.hard.vote.is_none() {
             self.hard.vote = Some(candidate);
             self.hard_changed();
@@ -110,25 +107,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             self.follow(None, self.now);
         }
         self.owe(peer, Owed::Vote(Granted { asked: request.term, granted }));
-    }
-
-    /// Whether this request is exempt from our loyalty: the leader has ordered it, or we have already
-    /// granted it. The reply may have been lost in a restart, which renews the loyalty.
-    pub(super) fn is_free_for(&self, peer: usize, request: &VoteRequest) -> bool {
-        let has_our_vote = |link: &Link| self.hard.vote.is_some_and(|vote| link.is(vote));
-        request.is_handover
-            || request.term == self.hard.term && self.links.get(peer).is_some_and(has_our_vote)
-    }
-
-    /// Refuses a vote request out of loyalty. The reply carries our term.
-    ///
-    /// A candidate takes a refusal in its own term as final. So while our vote in that term is still
-    /// free, we stay silent, and it asks again.
-    pub(super) fn refuse_vote(&mut self, peer: usize, request: VoteRequest) {
-        if request.term == self.hard.term && self.hard.vote.is_none() && self.leader().is_none() {
-            return;
-        }
-        self.owe(peer, Owed::Vote(Granted { asked: request.term, granted: false }));
     }
 
     pub(super) fn on_pre_vote_reply(&mut self, peer: usize, reply: VoteReply) {
@@ -245,10 +223,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Section 5.4.1: a later last term, or the same term and a log at least as long.
     #[inline(never)]
-    fn is_up_to_date(&self, last: EntryId) -> bool {
-        last >= self.log.last()
+    pub(super) fn voter(&self) -> Voter<'_> {
+        Voter { hard: &self.hard, last: self.log.last(), is_loyal: self.hears_leader() }
     }
 
     /// Whether we believe that a leader is alive, in which case we vote for no other node.

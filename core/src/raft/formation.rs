@@ -15,8 +15,9 @@ use super::fate::AppliedTerms;
 use super::link::{Link, Owed};
 use super::membership::Quorums;
 use super::role::{Follower, Role};
+use super::voter::{REPEATS, is_proposal};
 use super::{Raft, nonzero, standing};
-use crate::configuration::{Configuration, Member, Members, MembersBuffer, Part, sort_members};
+use crate::configuration::{Configuration, Member, Members, MembersBuffer, sort_members};
 use crate::log::{Memory, Tag};
 use crate::message::{BootReply, HELLO_PADDING, Hello, HelloReply, Message, Standing, VoteRequest};
 use crate::peer_set::PeerSet;
@@ -98,9 +99,6 @@ impl Formation {
         false
     }
 }
-
-/// The retries per round, on a network that answers in time.
-pub(super) const REPEATS: u8 = 8;
 
 /// The factor by which the next round grows after late answers, up to a limit, and shrinks
 /// otherwise.
@@ -384,15 +382,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             // Stay silent: a refusal would trigger the next proposal at once, in an endless loop.
             return;
         }
-        let present = || members.iter().filter(|member| member.member.has_incarnation());
-        let coordinator = present().find(|member| !member.is_witness()).map(|first| first.member);
-        let is_of_all = present().count() == self.links.len() + 1;
+        let is_of_all = members.iter().all(|member| member.member.has_incarnation());
         let accepted = matches!(self.role, Role::Blank(_))
             && !self.options.is_joining
-            && coordinator == Some(introduction.from)
-            && members.count() == self.links.len() + 1
-            && members.iter().all(|member| member.part == Part::Voter)
-            && members.iter().any(|member| member.member == self.member())
+            && is_proposal(members, introduction.from, self.member(), self.links.len())
             && (is_of_all || self.accepts_first_start(members));
         let epoch = members.epoch(self.options.cluster);
         if accepted && self.options.is_first_start {

@@ -79,13 +79,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// candidate's last entry shows that it lacks entries that we have compacted.
     fn on_ask(&mut self, peer: usize, ask: Ask) {
         let base = self.log.base();
-        let may_lend = !self.hears_leader()
-            && (self.is_witness || ask.last.index >= base.index && ask.last.term >= base.term)
-            && !self.is_leap(ask.term)
-            && self.hard.term <= ask.term
-            && self.log.last().term < ask.term
-            && ask.last < self.log.last();
-        if may_lend {
+        let has_them = ask.last.index >= base.index && ask.last.term >= base.term;
+        if self.voter().would_lend(&ask) && (self.is_witness || has_them) {
             self.owe_later(peer, Owed::Lend(ask));
         } else {
             self.count_stale();

@@ -2,10 +2,10 @@
 
 use rand_core::Rng;
 
-use super::Raft;
 use super::install::Piece;
 use super::link::Owed;
 use super::role::Role;
+use super::{Raft, voter};
 use crate::log::Memory;
 use crate::message::{
     Append, AppendReply, ChunkReply, Message, ReadReply, ReadRequest, Request, TimeoutNow,
@@ -255,44 +255,22 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Checks that the datagram is addressed to us and comes from another node.
     fn check_introduction(&self, introduction: &Introduction, kind: Kind) -> Result<(), Dropped> {
-        let Introduction { cluster, from, to, .. } = *introduction;
-        let is_open = kind == Kind::Hello && to.incarnation.0 == 0;
-        let is_ours =
-            to.id == self.options.id && (to.incarnation == self.hard.incarnation || is_open);
-        if cluster != self.options.cluster || !is_ours {
-            return Err(Dropped::Misdirected);
-        }
-        if from.incarnation.0 == 0 || from.id == self.options.id {
-            return Err(Dropped::UnknownSender);
-        }
-        Ok(())
+        voter::check_introduction(introduction, kind, self.member(), &self.options)
     }
 
     /// Finds or creates the sender's link.
-    ///
-    /// A candidate or leader of our epoch may be missing from our configuration, because we may
-    /// lack the entry that added it. A blank node waits only for its initial id list, so a
-    /// pre-vote, which leaves it blank, adds no link.
     fn introduced(&mut self, introduction: &Introduction, kind: Kind) -> Result<usize, Dropped> {
         let from = introduction.from;
         if let Some(peer) = self.peer_of(from) {
             return Ok(peer);
         }
-        let named = self.links.iter().position(|link| link.id == from.id);
-        let is_candidate = matches!(kind, Kind::Append | Kind::PreVote | Kind::Vote);
-        let may_enter = matches!(self.role, Role::Blank(_))
-            && (self.options.is_joining || kind != Kind::PreVote);
-        let is_in_epoch =
-            introduction.epoch.0 != 0 && (introduction.epoch == self.hard.epoch || may_enter);
-        match named {
-            Some(_) | None if is_candidate && is_in_epoch => {
-                self.place_for(from).ok_or(Dropped::UnknownSender)
-            }
-            Some(peer) => Ok(peer),
-            None => Err(Dropped::UnknownSender),
-        }
+        let peer = match voter::admits_stranger(introduction, kind, self.hard.epoch, &self.options)
+        {
+            true => self.place_for(from),
+            false => self.links.iter().position(|link| link.id == from.id),
+        };
+        peer.ok_or(Dropped::UnknownSender)
     }
 
     /// Handles a message with a full header: one outside any epoch, or to a node that cannot
@@ -417,14 +395,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 self.reach_term(reply.term);
                 self.on_pre_vote_reply(peer, *reply);
             }
-            // A node that hears a leader ignores even a later term (thesis 4.2.3).
-            Message::Vote(request) if self.hears_leader() && !self.is_free_for(peer, request) => {
-                self.refuse_vote(peer, *request);
-            }
-            Message::Vote(request) => {
-                self.reach_term(request.term);
-                self.on_vote(peer, *request);
-            }
+            Message::Vote(request) => self.on_vote(peer, *request),
             // Ignore messages from earlier terms.
             Message::VoteReply(VoteReply { term, .. })
             | Message::ReadRequest(ReadRequest { term, .. })

@@ -16,9 +16,9 @@
 
 use rand_core::Rng;
 
-use super::formation::REPEATS;
 use super::link::{Link, Owed};
 use super::role::Role;
+use super::voter::REPEATS;
 use super::{Raft, nonzero};
 use crate::admin::{Change, ChangeError};
 use crate::configuration::{Member, Part};

@@ -15,6 +15,7 @@ use super::leader::Leader;
 use super::link::Link;
 use super::progress::Probe;
 use super::role::Role;
+use super::voter::is_for_server;
 use crate::log::Memory;
 use crate::message::{Append, Message};
 use crate::peer_set::PeerSet;
@@ -44,17 +45,18 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.is_witness
     }
 
-    /// Records the entry that the leader shows, if it is newer than ours and from the leader's
-    /// term. Only for such an entry can the leader count us towards a quorum.
-    ///
-    /// An append with entries or a commit index means that we were added as a server by mistake.
+    /// Records the entry that the leader shows, and queues the reply.
     pub(super) fn on_shown(&mut self, peer: usize, number: u64, append: &Append<'_>) {
-        let shown = append.prev;
-        if append.commit > Index::ZERO || !append.run.is_empty() {
+        if is_for_server(append) {
             return count(&mut self.counters.impossible);
         }
-        self.remember_leader(peer);
-        let is_news = shown.term == self.hard.term && shown > self.log.last();
+        let leader = self.links.get(peer).map(Link::member);
+        if leader.is_some_and(|it| self.voter().remembers(it)) {
+            self.hard.vote = leader;
+            self.hard_changed();
+        }
+        let shown = append.prev;
+        let is_news = self.voter().is_news(shown);
         if is_news {
             if shown.term > self.log.last().term {
                 // A stored entry of an earlier term acknowledges nothing in this one.
@@ -62,23 +64,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
             self.log.reset(shown);
         }
-        let seen = self.log.last();
-        let matched = if seen.term == self.hard.term { seen.index } else { Index::ZERO };
+        let matched = self.voter().acknowledged();
         if let Role::Follower(follower) = &mut self.role {
             follower.verified = matched;
         }
         // A heartbeat is answered at once, so that a slow disk does not look like a dead witness.
         self.owe_matched(peer, number, if is_news { matched } else { Index::ZERO });
-    }
-
-    /// Gives an unused vote to a leader with storage, which has won the term anyway. The stored vote
-    /// then shows after a restart that the cluster's data is on a disk.
-    fn remember_leader(&mut self, peer: usize) {
-        let leader = self.links.get(peer).map(Link::member);
-        if self.hard.vote.is_none() && leader.is_some_and(|it| it.incarnation.is_stored()) {
-            self.hard.vote = leader;
-            self.hard_changed();
-        }
     }
 }
 

@@ -5,28 +5,14 @@ use rand_core::Rng;
 use super::Witness;
 use super::record::Progress;
 use super::servers::{Answer, Owed, Server};
-use crate::configuration::{Members, Part};
+use crate::configuration::Members;
 use crate::message::{Hello, HelloReply, Standing};
+use crate::raft::voter::{Rounds, is_proposal};
 use crate::raft::{Dropped, Granted};
 use crate::seal::Seal;
 use crate::types::{EntryId, Epoch, HardState, MemberId, Nonce, Ticks};
 use crate::wire::body::{self, Kind};
 use crate::wire::{DecodeError, Introduction};
-
-/// A round of hellos. Only answers with its nonce count.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Round {
-    pub(super) nonce: Nonce,
-    /// The retries left in this round.
-    repeats: u8,
-    /// Whether every node answered the previous round.
-    has_earlier: bool,
-    /// Whether any answer differs from the previous round's.
-    has_changed: bool,
-}
-
-/// The retries per round.
-const REPEATS: u8 = 8;
 
 impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
     /// Handles a message with a full header: one outside any epoch, or to a node that cannot
@@ -136,13 +122,10 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
             // Accepting would start an empty cluster while the old one's state is still on disk.
             return;
         }
-        let coordinator = members.iter().find(|member| !member.is_witness());
         let accepted = self.is_blank()
             && !self.options.is_joining
-            && coordinator.is_some_and(|first| first.member == from)
-            && members.count() == self.others.len().saturating_add(1)
-            && members.iter().all(|it| it.part == Part::Voter && it.member.has_incarnation())
-            && members.iter().any(|member| member.member == self.member());
+            && is_proposal(members, from, self.member(), self.others.len())
+            && members.iter().all(|it| it.member.has_incarnation());
         let (to, epoch) = (from.incarnation, members.epoch(self.options.cluster));
         self.owe(place, Owed::Boot { to, epoch, accepted });
     }
@@ -158,20 +141,17 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         let (is_blank, is_complete) = (self.is_blank(), self.is_round_complete());
         let interval = if is_blank { timing.heartbeat } else { timing.election_max };
         self.ask_at = self.now.plus(interval);
-        if self.round.repeats == 0 || is_complete && !is_blank {
-            let nonce = Nonce(self.random.next_u64().max(1));
-            let has_earlier = is_complete && self.round.nonce.0 != 0;
-            self.round = Round { nonce, repeats: REPEATS, has_earlier, has_changed: false };
+        if is_complete && !is_blank || !self.rounds.retry() {
+            self.rounds.begin(Nonce(self.random.next_u64().max(1)), is_complete);
             self.servers.iter_mut().for_each(|server| server.answer.is_current = false);
         }
-        self.round.repeats = self.round.repeats.saturating_sub(1);
         for server in &mut self.servers {
             server.is_asked = !server.answer.is_current;
         }
     }
 
     pub(super) fn forget_round(&mut self) {
-        self.round = Round::default();
+        self.rounds = Rounds::default();
     }
 
     fn is_round_complete(&self) -> bool {
@@ -180,7 +160,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
 
     fn on_answer(&mut self, place: usize, from: MemberId, reply: &HelloReply) {
         let Some(server) = self.servers.get_mut(place) else { return };
-        if reply.nonce != self.round.nonce || self.round.nonce.0 == 0 {
+        if !self.rounds.takes(reply.nonce) {
             return;
         }
         let before = server.answer;
@@ -197,7 +177,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
                 Some(_) => is_stored,
             },
         };
-        self.round.has_changed |=
+        self.rounds.has_changed |=
             (before.incarnation, before.epoch) != (server.answer.incarnation, server.answer.epoch);
         if self.is_epoch_dead() {
             self.become_blank();
@@ -207,14 +187,12 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
     /// Whether two rounds have shown that no server is still in our epoch, or can return to it
     /// with stored data. A witness holds no data, so it can then leave.
     fn is_epoch_dead(&self) -> bool {
-        let Round { has_earlier, has_changed, .. } = self.round;
         let is_gone = |Answer { epoch, had_storage, incarnation, is_witness, .. }: &Answer| {
             let has_forgotten = *had_storage && !incarnation.is_stored();
             (*is_witness || *epoch != self.hard.epoch) && !has_forgotten
         };
         !self.is_blank()
-            && has_earlier
-            && !has_changed
+            && self.rounds.is_steady()
             && self.is_round_complete()
             && self.servers.iter().all(|server| is_gone(&server.answer))
     }

@@ -4,6 +4,7 @@ use rand_core::Rng;
 
 use super::Witness;
 use crate::message::Ask;
+use crate::raft::voter::admits_stranger;
 use crate::raft::{Dropped, Granted};
 use crate::seal::Seal;
 use crate::types::{Epoch, Incarnation, MemberId, NodeId, Nonce};
@@ -90,6 +91,10 @@ impl Server {
         }
     }
 
+    pub(super) const fn member(&self) -> MemberId {
+        MemberId { id: self.id, incarnation: self.incarnation }
+    }
+
     /// Whether its incarnation is known and sends with this tag.
     pub(super) fn has_tag(&self, tag: u64) -> bool {
         self.tag_in == tag && self.incarnation.0 != 0
@@ -97,8 +102,7 @@ impl Server {
 }
 
 impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
-    /// Finds or creates the sender's link. A candidate or leader of our epoch need not be in our
-    /// initial id list.
+    /// Finds or creates the sender's link.
     pub(super) fn place_of(
         &mut self,
         introduction: &Introduction,
@@ -108,10 +112,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         if let Some(place) = self.servers.iter().position(|server| server.id == id) {
             return Ok(place);
         }
-        let may_lead = matches!(kind, Kind::Append | Kind::PreVote | Kind::Vote);
-        let may_enter = self.is_blank() && (self.options.is_joining || kind != Kind::PreVote);
-        let is_ours = introduction.epoch == self.hard.epoch || may_enter;
-        if !may_lead || introduction.epoch == Epoch(0) || !is_ours {
+        if !admits_stranger(introduction, kind, self.hard.epoch, &self.options) {
             return Err(Dropped::UnknownSender);
         }
         let fresh = Server::new(id);

@@ -4,6 +4,7 @@ use crate::options::Timing;
 use crate::seal::Checksum;
 use crate::status::{Condition, Counters, Health, RoleName, Status};
 use crate::types::{ClientId, ClusterId, Index, Term};
+use crate::wire::Introduction;
 use coracle_kit::seeded::Random;
 
 mod epochs;

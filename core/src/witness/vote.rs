@@ -6,9 +6,10 @@ use super::Witness;
 use super::record::Progress;
 use super::servers::{Owed, Server};
 use crate::message::{Append, Ask, Promise, VoteRequest};
+use crate::raft::voter::{Voter, is_for_server};
 use crate::raft::{Dropped, Granted, is_leap};
 use crate::seal::Seal;
-use crate::types::{Index, MemberId, Term};
+use crate::types::{Index, Term};
 use crate::wire::DecodeError;
 use crate::wire::body::{self, Kind};
 
@@ -52,8 +53,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         }
     }
 
-    /// Records the entry that the leader shows, if it is newer than ours and from the leader's
-    /// term. Only for such an entry can the leader count us towards a quorum.
+    /// Records the entry that the leader shows, and queues the reply.
     fn on_append(&mut self, place: usize, number: u64, append: &Append<'_>) -> Result<(), Dropped> {
         if is_leap(self.hard.term, append.term) {
             return Err(Dropped::Impossible);
@@ -71,11 +71,13 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         }
         self.leader = Some(place);
         self.hear();
-        // An append with entries or a commit index means that we were added as a server by mistake.
-        if append.commit > Index::ZERO || !append.run.is_empty() {
+        if is_for_server(append) {
             return Err(Dropped::Impossible);
         }
-        self.remember_leader(place);
+        let leader = self.servers.get(place).map(Server::member);
+        if leader.is_some_and(|it| self.voter().remembers(it)) {
+            (self.hard.vote, self.record) = (leader, Progress::Changed);
+        }
         if append.prev.index > Index::ZERO {
             self.needed_at = self.now;
         }
@@ -83,25 +85,13 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         // the leader repeats them.
         let may_wait = append.prev.term == self.seen.term;
         let is_due = !may_wait || self.now.since(self.taken_at) >= self.pause;
-        if append.prev.term == self.hard.term && append.prev > self.seen && is_due {
+        if self.voter().is_news(append.prev) && is_due {
             self.seen = append.prev;
             self.taken_at = self.now;
             self.record = Progress::Changed;
         }
         self.owe(place, Owed::Matched { echo: number });
         Ok(())
-    }
-
-    /// Gives an unused vote to a leader with storage, which has won the term anyway. The stored vote
-    /// then shows after a restart that the cluster's data is on a disk.
-    fn remember_leader(&mut self, place: usize) {
-        if let Some(&Server { id, incarnation, .. }) = self.servers.get(place)
-            && self.hard.vote.is_none()
-            && incarnation.is_stored()
-        {
-            self.hard.vote = Some(MemberId { id, incarnation });
-            self.record = Progress::Changed;
-        }
     }
 
     /// Promises the leader not to elect another node for three heartbeats.
@@ -125,32 +115,23 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         self.now < self.loyal_until
     }
 
+    pub(super) fn voter(&self) -> Voter<'_> {
+        Voter { hard: &self.hard, last: self.seen, is_loyal: self.hears_leader() }
+    }
+
     /// Replies without changing the term or the vote.
     fn on_pre_vote(&mut self, place: usize, request: VoteRequest) {
-        let granted =
-            request.term > self.hard.term && request.last >= self.seen && !self.hears_leader();
+        let granted = self.voter().grants_pre_vote(&request);
         self.owe(place, Owed::PreVote(Granted { asked: request.term, granted }));
     }
 
-    /// Grants at most one vote per term (section 5.2), and only to a log at least as new as `seen`.
     fn on_vote(&mut self, place: usize, request: VoteRequest) {
-        let is_free = request.is_handover || !self.hears_leader();
-        // While we hear a leader, even a later term is ignored (thesis 4.2.3).
-        if is_free {
+        let Some(candidate) = self.servers.get(place).map(Server::member) else { return };
+        if self.voter().heeds(&request) {
             self.reach_term(request.term);
-        } else if request.term == self.hard.term
-            && self.hard.vote.is_none()
-            && self.leader.is_none()
-        {
-            // The candidate would take a refusal in its own term as final.
-            return;
         }
-        let Some(server) = self.servers.get(place) else { return };
-        let candidate = MemberId { id: server.id, incarnation: server.incarnation };
-        // A vote is repeated in any case, since its reply may have been lost in a restart.
-        let granted = request.term == self.hard.term
-            && self.hard.vote.map_or(is_free, |vote| vote == candidate)
-            && request.last >= self.seen;
+        let granted = self.voter().grants_vote(&request, candidate, self.leader.is_some());
+        let Some(granted) = granted else { return };
         if granted && self.hard.vote.is_none() {
             self.hard.vote = Some(candidate);
             self.record = Progress::Changed;
@@ -161,13 +142,9 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
     /// Answers a candidate that lacks the entry that we have seen. We have nothing to lend, but
     /// would vote once another server has lent it the entries.
     fn on_ask(&mut self, place: usize, ask: Ask) {
-        let may_lend = !self.hears_leader()
-            && !is_leap(self.hard.term, ask.term)
-            && self.hard.term <= ask.term
-            && ask.last < self.seen;
         // A pending vote takes priority; the request will be retried.
         let is_idle = self.servers.get(place).is_some_and(|server| server.owed.is_none());
-        if may_lend && is_idle {
+        if self.voter().would_lend(&ask) && is_idle {
             self.owe(place, Owed::Lend(ask));
         }
     }

@@ -13,7 +13,7 @@ use crate::raft::Granted;
 use crate::seal::Seal;
 use crate::sizes::Sizes;
 use crate::status::SpareKeys;
-use crate::types::{EntryId, Epoch, HardState, Incarnation, Index};
+use crate::types::{EntryId, Epoch, HardState, Incarnation};
 use crate::version::Version;
 use crate::wire::body::{self, Kind};
 use crate::wire::writer::Writer;
@@ -83,7 +83,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
     }
 
     fn write_hello(&mut self, route: Route, buffer: &mut [u8]) -> Option<usize> {
-        let (nonce, ids, sizes) = (self.round.nonce, self.ids, self.sizes());
+        let (nonce, ids, sizes) = (self.rounds.nonce, self.ids, self.sizes());
         let hello = Hello { nonce, ids, sizes, padding: [0; HELLO_PADDING] };
         self.seal(route, Kind::Hello, buffer, |writer| writer.postcard(&hello))
     }
@@ -112,8 +112,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
                 return self.seal(route, Kind::BootReply, buffer, |it| it.postcard(&reply));
             }
             Owed::Matched { echo } => {
-                let is_current = self.seen.term == term;
-                let matched = if is_current { self.seen.index } else { Index::ZERO };
+                let matched = self.voter().acknowledged();
                 return self.write_append_reply(
                     inside,
                     echo,

@@ -82,6 +82,25 @@ fn a_witness_leaves_an_epoch_when_two_rounds_have_shown_that_nobody_is_in_it() {
 }
 
 #[test]
+fn a_witness_leaves_a_dead_epoch_although_answers_outlast_a_round() {
+    let mut witness = follower();
+    let mut asked = std::collections::VecDeque::new();
+    for _timeout in 0..80 {
+        witness.tick(Ticks(300));
+        asked.push_back(questions(&mut witness));
+        let due = if asked.len() > 12 { asked.pop_front() } else { None };
+        for (id, nonce) in due.unwrap_or_default() {
+            let member = if id == LEADER.id { LEADER } else { OTHER };
+            answer_hello(&mut witness, member, nonce, inside(LATER));
+        }
+        if witness.epoch() != IN {
+            return;
+        }
+    }
+    panic!("it is still in its epoch");
+}
+
+#[test]
 fn what_was_answered_before_a_leader_was_heard_counts_no_more() {
     let gone = [(LEADER, inside(LATER)), (OTHER, inside(LATER))];
     let mut witness = follower();

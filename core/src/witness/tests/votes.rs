@@ -121,7 +121,8 @@ fn a_witness_lends_nothing_but_hope_to_a_candidate_that_lacks_what_it_has_seen()
     let far = 5 + (1 << 32);
     for (is_heard, (term, index), is_answered) in [
         (false, (6, 9), true),
-        (false, (5, 9), true),
+        // No server would lend it an entry of its own term.
+        (false, (5, 9), false),
         (false, (far, 9), true),
         (false, (4, 9), false),
         (false, (far + 1, 9), false),
