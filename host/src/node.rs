@@ -376,7 +376,7 @@ fn socket(arguments: &NodeArguments, roster: &Roster) -> io::Result<Option<UdpSo
     if arguments.faults.controlled {
         bind_controlled(roster.listen)
     } else {
-        bind(roster.listen, BIND_PATIENCE).map(Some)
+        bind(roster.listen, BIND_LIMIT).map(Some)
     }
 }
 
@@ -448,7 +448,7 @@ fn read_ahead(lines: &SyncSender<io::Result<Line>>, is_terminal: bool) -> Durati
         Err(error) => {
             // Without the console it is told to nobody.
             let _told = lines.send(Err(error));
-            return PATIENCE;
+            return LAST_COMMAND_LIMIT;
         }
     };
     let (mut last, mut is_empty) = (Instant::now(), true);
@@ -459,7 +459,7 @@ fn read_ahead(lines: &SyncSender<io::Result<Line>>, is_terminal: bool) -> Durati
         }
         let is_over = line.is_err();
         if lines.send(line).is_err() || is_over {
-            return PATIENCE;
+            return LAST_COMMAND_LIMIT;
         }
         (last, is_empty) = (Instant::now(), false);
     }
@@ -470,7 +470,7 @@ fn read_ahead(lines: &SyncSender<io::Result<Line>>, is_terminal: bool) -> Durati
              no commands"
         );
     }
-    if is_script { SCRIPT_PATIENCE } else { PATIENCE }
+    if is_script { SCRIPT_COMMAND_LIMIT } else { LAST_COMMAND_LIMIT }
 }
 
 fn ask(member: &Member, request: Request) -> Outcome {
@@ -502,14 +502,14 @@ fn failed(failure: Failure) -> Outcome {
     }
 }
 
-const BIND_PATIENCE: Duration = Duration::from_secs(5);
+const BIND_LIMIT: Duration = Duration::from_secs(5);
 /// How long a service waits before it looks for its address again, or for members to join.
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 /// How many lines are read before they are answered.
 const MOST_AHEAD: usize = 256;
 /// How long a command may wait when the input ends behind it, as that of a parent that has died.
-const PATIENCE: Duration = Duration::from_secs(3);
+const LAST_COMMAND_LIMIT: Duration = Duration::from_secs(3);
 /// The same for a script, which ends right behind its last line: the other nodes may have yet to start.
-const SCRIPT_PATIENCE: Duration = Duration::from_secs(30);
+const SCRIPT_COMMAND_LIMIT: Duration = Duration::from_secs(30);
 const MOMENT: Duration = Duration::from_millis(500);

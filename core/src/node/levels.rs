@@ -18,7 +18,7 @@ use crate::wire::writer::Writer;
 use super::command::write_plain;
 
 /// How long members are asked for their level, in minimum election timeouts.
-const PATIENCE: u64 = 4;
+const ASKING_TIMEOUTS: u64 = 4;
 
 impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
     Node<P, MEMBERS, SESSIONS, PENDING>
@@ -95,7 +95,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 
     /// Asks members for their level. Returns whether the inquiry has timed out.
     fn ask_for_level(&mut self, level: u8, others: PeerSet) -> bool {
-        let patience = self.raft.shortest_election().times(PATIENCE);
+        let patience = self.raft.shortest_election().times(ASKING_TIMEOUTS);
         self.queue_question(level, others);
         let Some(era) = self.machine.era_mut() else { return false };
         // A member of this level that cannot answer yet will soon answer or count as down.
@@ -120,7 +120,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Asks again until the inquiry times out, so that loss does not make a member look old.
     #[cold]
     fn repeat_question(&mut self) {
-        let (now, patience) = (self.raft.now(), self.raft.shortest_election().times(PATIENCE));
+        let (now, patience) =
+            (self.raft.now(), self.raft.shortest_election().times(ASKING_TIMEOUTS));
         if let Some(era) = self.machine.era_mut()
             && let Some((level, _)) = era.repeat.take_if(|(_, due)| *due <= now)
             && now.since(era.inquiry_start()) < patience

@@ -109,7 +109,7 @@ impl Path {
         self.in_doubt = 0;
         if self.is_trial {
             self.failures = self.failures.saturating_add(1);
-            self.rest = FIRST_REST << (self.failures / PATIENCE).min(DOUBLINGS_MAX);
+            self.rest = FIRST_REST << (self.failures / FAILURES_PER_DOUBLING).min(DOUBLINGS_MAX);
         } else {
             self.lost = self.lost.saturating_add(1);
         }
@@ -171,8 +171,8 @@ const WHOLE: u16 = u16::MAX;
 /// random, about one in a thousand starts such a run.
 const LOST: u8 = 6;
 
-/// The first interval between probes, in heartbeats. It doubles after every `PATIENCE` failures, at
+/// The first interval between probes, in heartbeats. It doubles after every `FAILURES_PER_DOUBLING` failures, at
 /// most `DOUBLINGS_MAX` times.
 const FIRST_REST: u16 = 8;
-const PATIENCE: u8 = 4;
+const FAILURES_PER_DOUBLING: u8 = 4;
 const DOUBLINGS_MAX: u8 = 6;

@@ -119,9 +119,9 @@ fn none_found(name: &str) -> Error {
 /// Resolves servers in one address family, since a client has one socket. Names that do not resolve
 /// are skipped with a warning, unless none does.
 fn in_one_family(names: &[&str]) -> io::Result<Vec<SocketAddr>> {
-    let mut found = found_of(names, PATIENCE)?;
+    let mut found = found_of(names, LOOKUP_LIMIT)?;
     if found.len() < names.len() {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + LOOKUP_LIMIT;
         while found.len() < names.len() && Instant::now() < deadline && !answers(&found) {
             // The only server that runs may be a missing one.
             thread::sleep(PAUSE);
@@ -309,7 +309,7 @@ pub fn place(address: &Address) -> Option<SocketAddr> {
 }
 
 /// How long to wait for a name once another has resolved.
-const PATIENCE: Duration = Duration::from_secs(2);
+const LOOKUP_LIMIT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(200);
 
 #[cfg(test)]

@@ -404,7 +404,7 @@ impl<M: ThreadMachine> Server<M> {
         let roster = self.take_roster(&SystemNetwork)?;
         let socket = match self.socket.take() {
             Some(socket) => socket,
-            None => bind(roster.listen, BIND_PATIENCE)?,
+            None => bind(roster.listen, BIND_LIMIT)?,
         };
         let mut event_loop = EventLoop::new(socket)?;
         event_loop.filter = self.filter.take().map(|filter| filter as Box<dyn Filter>);
@@ -490,5 +490,5 @@ fn ticks(span: Duration) -> Ticks {
     u64::try_from(span.as_micros()).map_or(Ticks::NEVER, Ticks)
 }
 
-const BIND_PATIENCE: Duration = Duration::from_secs(5);
+const BIND_LIMIT: Duration = Duration::from_secs(5);
 const STACK_BYTES: usize = 2 << 20;

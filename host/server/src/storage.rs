@@ -663,7 +663,7 @@ fn milliseconds(span: Ticks) -> String {
 /// Locks a directory. Retries for a while if it is in use, since a node that was just stopped may
 /// be about to release it.
 pub(crate) fn take(path: &Path) -> Result<Directory, DiskError> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + LOCK_LIMIT;
     loop {
         match Directory::take(path) {
             Err(DiskError::InUse(_)) if Instant::now() < deadline => thread::sleep(PAUSE),
@@ -674,5 +674,5 @@ pub(crate) fn take(path: &Path) -> Result<Directory, DiskError> {
 
 /// The folder in a directory in which a restore writes its files first.
 pub const STAGING: &str = ".restore";
-const PATIENCE: Duration = Duration::from_secs(3);
+const LOCK_LIMIT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(20);

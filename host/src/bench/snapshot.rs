@@ -142,7 +142,7 @@ impl<'a> Bench<'a> {
         let joined = Processes::start(&[self.joining(port)])?;
         let mut asked = key::session(&servers_on(&ports))?;
         // It does not answer while restoring the state.
-        asked.limit(PATIENCE);
+        asked.limit(SILENCE_LIMIT);
         let (mut before, mut last_chunk) = (first, start);
         loop {
             let slice = self.load.run(&mut self.sessions, SLICE)?;
@@ -171,7 +171,7 @@ impl<'a> Bench<'a> {
             }
             // A slow transfer may go on, unless it only repeats itself.
             let total = now.counters.chunks_sent.saturating_sub(first.counters.chunks_sent);
-            if last_chunk.elapsed() > PATIENCE || total > MOST_CHUNKS {
+            if last_chunk.elapsed() > SILENCE_LIMIT || total > MOST_CHUNKS {
                 return Err(io::Error::other(format!(
                     "the new node did not get the snapshot: {total} chunks were sent in {} s",
                     start.elapsed().as_secs()
@@ -180,7 +180,7 @@ impl<'a> Bench<'a> {
         }
         self.spans_ms.push(start.elapsed().as_secs_f64() * 1000.0);
         let mut operator = key::session(&self.cluster.servers())?;
-        operator.limit(PATIENCE);
+        operator.limit(SILENCE_LIMIT);
         let removed = operator.change_members(Change::Remove(NodeId(u32::from(port))));
         removed.map_err(|why| io::Error::other(why.to_string()))?;
         drop(joined);
@@ -308,6 +308,6 @@ const FILLERS: u16 = 64;
 const SLICE: Duration = Duration::from_millis(50);
 const WARM_UP: Duration = Duration::from_millis(200);
 /// The longest wait for an answer, or for the next chunk.
-const PATIENCE: Duration = Duration::from_secs(30);
+const SILENCE_LIMIT: Duration = Duration::from_secs(30);
 /// About ten times as many as the state needs.
 const MOST_CHUNKS: u32 = 100_000;

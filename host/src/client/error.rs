@@ -107,7 +107,7 @@ impl From<StoreError> for ClientError {
 /// Prints the nodes' warnings after a timeout: all of them if a node was busy, and otherwise those
 /// about disks.
 pub fn explain(session: &Session, timeout: Option<Duration>) {
-    let patience = timeout.map_or(PATIENCE, |timeout| PATIENCE.min(timeout / 4));
+    let patience = timeout.map_or(DIAGNOSIS_LIMIT, |timeout| DIAGNOSIS_LIMIT.min(timeout / 4));
     let addresses = session.servers().iter().map(|server| server.address);
     for (_, status) in session.statuses_at(addresses, patience) {
         for warning in Report::new(status, Vec::new()).warnings() {
@@ -118,7 +118,7 @@ pub fn explain(session: &Session, timeout: Option<Duration>) {
     }
 }
 
-const PATIENCE: Duration = Duration::from_millis(200);
+const DIAGNOSIS_LIMIT: Duration = Duration::from_millis(200);
 /// The exit status for a missing key with `--raw` or `--json`, and for a lease that has ended.
 pub const NOT_SET: u8 = 2;
 const UNMET: u8 = 5;

@@ -200,7 +200,7 @@ impl NodeArguments {
 
     /// How long its own commands and reads may wait for a majority.
     pub const fn patience(&self) -> Duration {
-        if self.integer_port().is_some() { HTTP_PATIENCE } else { Duration::MAX }
+        if self.integer_port().is_some() { HTTP_COMMAND_LIMIT } else { Duration::MAX }
     }
 
     /// Whether the node stores its state.
@@ -337,7 +337,7 @@ fn parse_other_port(text: &str) -> Result<u16, &'static str> {
 }
 
 /// Leaves time to answer HTTP clients within five seconds.
-const HTTP_PATIENCE: Duration = Duration::from_secs(4);
+const HTTP_COMMAND_LIMIT: Duration = Duration::from_secs(4);
 
 #[cfg(test)]
 mod tests {

@@ -12,7 +12,7 @@ use coracle_machines::store::{Command, Query, Response};
 use coracle_server::{Failure, Report, Roster};
 use num_bigint::BigInt;
 
-use super::{BIND_PATIENCE, Member};
+use super::{BIND_LIMIT, Member};
 use crate::text::commands::{Encoded, IntegerLine, decode, parse_integer_line, refusal, value};
 
 /// Serves this port until the gateway is dropped. As with the node's UDP port, binding is retried,
@@ -22,7 +22,7 @@ use crate::text::commands::{Encoded, IntegerLine, decode, parse_integer_line, re
 /// If the port stays in use.
 pub fn serve(port: u16, member: &Member, roster: &Roster, init: &BigInt) -> io::Result<Gateway> {
     let integer: Arc<dyn Integer> = Arc::new(Replica(member.clone()));
-    let deadline = Instant::now() + BIND_PATIENCE;
+    let deadline = Instant::now() + BIND_LIMIT;
     let gateway = loop {
         match integer::serve(port, Arc::clone(&integer)) {
             Err(error) if error.kind() == ErrorKind::AddrInUse && Instant::now() < deadline => {

@@ -195,7 +195,7 @@ fn settle(
                 && !matches!(own.state, State::Offline | State::Starting)
                 && (own.state != State::Standby || summary.state == "running")
         });
-        if is_settled && summary.health != Health::Pending || begun.elapsed() > PATIENCE {
+        if is_settled && summary.health != Health::Pending || begun.elapsed() > SETTLE_LIMIT {
             return Ok(summary);
         }
         thread::sleep(POLL);
@@ -236,7 +236,7 @@ fn note_unguarded(site: &Site, definition: &Definition, summary: &Summary) {
 }
 
 const NO_RESOURCE: &str = "a service needs --unit UNIT, --address ADDRESS/PREFIX or -- COMMAND";
-const PATIENCE: Duration = Duration::from_secs(10);
+const SETTLE_LIMIT: Duration = Duration::from_secs(10);
 const ESCAPE_WINDOW: Duration = Duration::from_secs(2);
 /// For a client of a container engine.
 const CONTAINER_WINDOW: Duration = Duration::from_secs(10);

@@ -26,7 +26,7 @@ pub enum Timeout {
 
 impl Wait {
     pub const fn new(quiet: Duration) -> Self {
-        Self { quiet, patience: PATIENCE }
+        Self { quiet, patience: MOVE_LIMIT }
     }
 
     /// Repeats `look` until it breaks. When it continues, it says what `subject` is waiting for.
@@ -73,7 +73,7 @@ impl Wait {
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const LONGEST_INTERVAL: Duration = Duration::from_millis(500);
 /// As long as an order to move lasts.
-const PATIENCE: Duration = Duration::from_secs(120);
+const MOVE_LIMIT: Duration = Duration::from_secs(120);
 
 #[cfg(test)]
 mod tests {
@@ -87,7 +87,8 @@ mod tests {
         let (pending, done) = (ControlFlow::Continue("it".to_owned()), ControlFlow::Break(7));
         let mut reads = [outage("a"), outage("b"), Ok(pending), outage("c"), Ok(done)].into_iter();
         let mut told = Vec::new();
-        let result = Wait::new(PATIENCE).run("shop", || reads.next().unwrap(), |it| told.push(it));
+        let result =
+            Wait::new(MOVE_LIMIT).run("shop", || reads.next().unwrap(), |it| told.push(it));
         assert_eq!(result, Ok(7));
         assert_eq!(told, ["a; still waiting", "c; still waiting"]);
     }
@@ -95,13 +96,13 @@ mod tests {
     #[test]
     fn a_wait_ends_at_once_on_an_error_that_lasts() {
         let mut reads = [Err(StoreError::OldMember)].into_iter();
-        let result = Wait::new(PATIENCE).until::<()>("shop", || reads.next().unwrap());
+        let result = Wait::new(MOVE_LIMIT).until::<()>("shop", || reads.next().unwrap());
         assert_eq!(result, Err(Timeout::Unreadable(StoreError::OldMember.to_string())));
     }
 
     #[test]
     fn a_wait_ends_at_its_limit_with_the_last_obstacle() {
-        let wait = Wait { quiet: PATIENCE, patience: POLL_INTERVAL };
+        let wait = Wait { quiet: MOVE_LIMIT, patience: POLL_INTERVAL };
         let pending = wait.until::<()>("shop", || Ok(ControlFlow::Continue("it".to_owned())));
         assert_eq!(pending, Err(Timeout::Pending("it".to_owned())));
         let unreadable = wait.until::<()>("shop", || Err(StoreError::Restless));

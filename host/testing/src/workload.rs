@@ -82,7 +82,7 @@ impl<S: Service<Command: Debug>> Workload<S> {
     fn session_on(&self, host: usize) -> Session {
         let ids: Vec<u32> = self.cluster.ids().collect();
         let mut session = self.cluster.sim.session_on(host, &ids, None).named(S::NAME);
-        session.limit(PATIENCE);
+        session.limit(OPERATION_LIMIT);
         session
     }
 
@@ -136,6 +136,6 @@ impl<S: Service<Command: Debug>> Workload<S> {
 
 const CLIENTS: u32 = 3;
 const PAUSE_MILLISECONDS: u64 = 100;
-const PATIENCE: Duration = Duration::from_secs(120);
+const OPERATION_LIMIT: Duration = Duration::from_secs(120);
 /// Separate each version's random numbers from the simulator's own, and from those of the faults.
 const PURPOSES: [u64; 2] = [100, 102];

@@ -72,7 +72,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             raft.others_but(|it| is_settled(it) || is_presumed(it) && raft.is_out_of_touch(it));
         let (_, unknown) = raft.others_but(|it| is_settled(it) || is_presumed(it));
         let (now, timeout) = (raft.now(), raft.shortest_election());
-        let patience = timeout.times(PATIENCE);
+        let patience = timeout.times(ASKING_TIMEOUTS);
         let ongoing = gate.asked.filter(|(_, last)| now.since(*last) <= patience);
         let began = ongoing.filter(|_| suspect.is_some()).map_or(now, |(began, _)| began);
         let interval = Ticks(timeout.0 / QUESTIONS).min(raft.heartbeat_interval());
@@ -80,15 +80,16 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             gate.asked = Some((began, now));
             self.send_signal(Signal::LongQuestion, unsure);
         }
-        let limit = if unknown.is_some() { patience } else { timeout.times(PRESUMED_PATIENCE) };
+        let limit =
+            if unknown.is_some() { patience } else { timeout.times(PRESUMED_ASKING_TIMEOUTS) };
         let blocker = unknown.or(suspect).filter(|_| now.since(began) > limit);
         Err(blocker.map_or(LongReadiness::Asking, LongReadiness::Blocked))
     }
 }
 
 /// How long members are asked, in minimum election timeouts.
-const PATIENCE: u64 = 4;
+const ASKING_TIMEOUTS: u64 = 4;
 /// The same for a presumed member, whose answer is far more often late than missing after a downgrade.
-const PRESUMED_PATIENCE: u64 = 16;
+const PRESUMED_ASKING_TIMEOUTS: u64 = 16;
 /// Questions per minimum election timeout, unless heartbeats are more frequent.
 const QUESTIONS: u64 = 8;

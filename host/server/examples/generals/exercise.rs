@@ -96,7 +96,7 @@ impl General {
                 State::Leader => self.lead(silence),
                 State::Candidate => self.stand(),
                 // They lose their patience one after the other, so that one of them is the first.
-                State::Follower if silence > PATIENCE + BEAT * u32::from(self.node) => {
+                State::Follower if silence > ELECTION_TIMEOUT + BEAT * u32::from(self.node) => {
                     self.log("No heartbeat received");
                     self.switch(State::Candidate);
                 }
@@ -163,4 +163,4 @@ fn vote_of(other: u16) -> Option<String> {
 /// How often a leader beats.
 const BEAT: Duration = Duration::from_secs(1);
 /// How long a leader may be silent.
-const PATIENCE: Duration = Duration::from_secs(3);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);

@@ -30,7 +30,7 @@ pub fn serve(listener: &TcpListener, handle: impl Fn(Request) + Send + Sync + 's
 
 impl Request {
     fn read(stream: TcpStream) -> io::Result<Self> {
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(SOCKET_TIMEOUT))?;
         let mut reader = BufReader::new(stream.try_clone()?.take(MOST_BYTES));
         let mut line = String::new();
         reader.read_line(&mut line)?;
@@ -79,8 +79,8 @@ impl Request {
 /// Asks the general at this port. `None` if it does not answer with 200.
 pub fn ask(port: u16, method: &str, path: &str, body: &str) -> Option<String> {
     let address = SocketAddr::from(([127, 0, 0, 1], port));
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    let mut stream = TcpStream::connect_timeout(&address, SOCKET_TIMEOUT).ok()?;
+    stream.set_read_timeout(Some(SOCKET_TIMEOUT)).ok()?;
     let length = body.len();
     write!(
         stream,
@@ -94,6 +94,6 @@ pub fn ask(port: u16, method: &str, path: &str, body: &str) -> Option<String> {
 }
 
 /// How long a silent general or client is waited for.
-const PATIENCE: Duration = Duration::from_millis(500);
+const SOCKET_TIMEOUT: Duration = Duration::from_millis(500);
 /// No request and no answer is longer.
 const MOST_BYTES: u64 = 16 * 1024;

@@ -14,7 +14,7 @@ use crate::platform;
 /// ports, so a local node is found without waiting.
 pub fn is_newer_only(older: &[SocketAddr], newer: &[SocketAddr]) -> bool {
     let (mut older, mut newer) = (Asked::new(older), Asked::new(newer));
-    let mut deadline = Instant::now() + PATIENCE;
+    let mut deadline = Instant::now() + PROBE_LIMIT;
     let mut next = Instant::now();
     loop {
         let now = Instant::now();
@@ -104,7 +104,7 @@ fn question(address: SocketAddr) -> Option<Vec<u8>> {
     }
 }
 
-const PATIENCE: Duration = Duration::from_millis(500);
+const PROBE_LIMIT: Duration = Duration::from_millis(500);
 /// How long to wait for an IPv4 answer after an IPv6 one.
 const LEAD: Duration = Duration::from_millis(50);
 const REPEAT: Duration = Duration::from_millis(100);

@@ -39,7 +39,7 @@ impl Session {
         if list.members.iter().any(coracle::Member::is_witness) {
             return Ok(());
         }
-        let limit = self.limits.status.min(PATIENCE);
+        let limit = self.limits.status.min(STATUS_LIMIT);
         let places = list.places_or(self.given_servers());
         let told =
             self.inquire_aside(limit, async |it, limit| it.statuses_of(&places, limit).await);
@@ -47,4 +47,4 @@ impl Session {
     }
 }
 
-const PATIENCE: Duration = Duration::from_secs(1);
+const STATUS_LIMIT: Duration = Duration::from_secs(1);

@@ -178,7 +178,7 @@ impl Session {
             // Rounds never overlap: a node that had no time to answer would count as gone.
             self.settle(surveys);
             // An overloaded server is late for all its watchers at once, and their surveys add to its load.
-            let patience = if surveys.is_held() && !is_refused { HELD_PATIENCE } else { 1 };
+            let patience = if surveys.is_held() && !is_refused { HELD_SLOWDOWN } else { 1 };
             surveys.settles = now + patience * STALL;
             let is_last = surveys.last_due < surveys.settles;
             let last_due = if is_last { NEVER } else { surveys.last_due };
@@ -281,7 +281,7 @@ const ROUND: Ticks = Ticks(1_000_000);
 /// An operation that takes longer counts as stalled. Nodes get as long to answer a round.
 const STALL: Duration = Duration::from_millis(250);
 /// How many times slower a round is while a server may be holding the request.
-const HELD_PATIENCE: u32 = 4;
+const HELD_SLOWDOWN: u32 = 4;
 /// The time from one round to the next.
 const PERIOD: Duration = Duration::from_secs(3);
 const NEVER: Duration = Duration::MAX;

@@ -139,7 +139,7 @@ impl Step {
             let told = session.statuses_at(places.iter().map(|(_, address)| *address), PROBE);
             let is_done = |id| told.iter().any(|(_, it)| it.member.id == id && is_ready(it));
             let Some((id, _)) = places.iter().find(|(id, _)| !is_done(*id)) else { return Ok(()) };
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > RELOAD_LIMIT {
                 let member = adopted_names().remove(id).unwrap_or_else(|| format!("node {id}"));
                 return Err(Error::other(format!("{member} {unready}; nothing was changed")));
             }
@@ -196,4 +196,4 @@ fn commented(old: &str, line: String) -> String {
 }
 
 const PROBE: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(4);
+const RELOAD_LIMIT: Duration = Duration::from_secs(4);

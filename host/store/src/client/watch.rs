@@ -159,7 +159,7 @@ impl Watch {
             if left.is_zero() {
                 return Ok(None);
             }
-            self.ask(left.min(PATIENCE))?;
+            self.ask(left.min(SILENCE_LIMIT))?;
             // A server with too many waiting queries answers at once.
             if self.buffered.is_empty() {
                 self.session.sleep(PAUSE.saturating_sub(self.since(asked)).min(left));
@@ -217,7 +217,7 @@ impl Watch {
     fn on_silence(&mut self, failure: Failure, waited: Duration) -> Result<(), StoreError> {
         self.silence.here += waited;
         self.silence.anywhere += waited;
-        if self.silence.here >= PATIENCE {
+        if self.silence.here >= SILENCE_LIMIT {
             self.silence.here = Duration::ZERO;
             let mut servers = self.session.servers().to_vec();
             servers.rotate_left(1);
@@ -238,7 +238,7 @@ impl Watch {
             order.rotate_left(place);
             let mut alone = another(&self.session, &order[..1])?;
             alone.pace(PACE, PACE);
-            alone.limit(PATIENCE);
+            alone.limit(SILENCE_LIMIT);
             alone.limit_refusals(REFUSED);
             match changes(&mut alone, &self.key, self.is_prefix, self.next) {
                 Ok(Fetched::Changes { next, events, .. }) => {
@@ -419,7 +419,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// The delay before a query also goes to another server, in case the first died holding it.
 const PACE: Duration = Duration::from_secs(1);
 /// A server holds a query for at most 2 seconds, so a longer silence means that it is gone.
-const PATIENCE: Duration = Duration::from_secs(3);
+const SILENCE_LIMIT: Duration = Duration::from_secs(3);
 /// How long all servers may be silent before the caller gets an error.
 const SILENCE: Duration = Duration::from_secs(12);
 /// How long a server's port may be closed before it is skipped.

@@ -63,13 +63,13 @@ async fn main(spawner: Spawner) -> ! {
     spawner.spawn(unwrap!(press(pins.BOOTSEL)));
 
     let mut watchdog = Watchdog::new(pins.WATCHDOG);
-    watchdog.start(PATIENCE);
+    watchdog.start(WATCHDOG_TIMEOUT);
     let board = Board { id, seed, flash, ring: RING, rated_erases: 100_000, place: &MEMBER };
-    member::run(board, stack, || watchdog.feed(PATIENCE)).await
+    member::run(board, stack, || watchdog.feed(WATCHDOG_TIMEOUT)).await
 }
 
 /// The watchdog's maximum timeout is 8.3 s.
-const PATIENCE: Duration = Duration::from_secs(8);
+const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(8);
 
 #[embassy_executor::task]
 async fn carry(mut network: embassy_net::Runner<'static, WithArp<NetDriver<'static>>>) -> ! {

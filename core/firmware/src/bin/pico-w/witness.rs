@@ -30,7 +30,7 @@ use {defmt_rtt as _, panic_probe as _};
 const FLASH_BYTES: usize = 2 << 20;
 
 /// The watchdog's maximum timeout is 8.3 s.
-const PATIENCE: Duration = Duration::from_secs(8);
+const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(8);
 
 #[embassy_executor::main]
 async fn main(spawner: Spawner) -> ! {
@@ -38,7 +38,7 @@ async fn main(spawner: Spawner) -> ! {
 
     let pins = embassy_rp::init(Default::default());
     let mut watchdog = Watchdog::new(pins.WATCHDOG);
-    watchdog.start(PATIENCE);
+    watchdog.start(WATCHDOG_TIMEOUT);
     let mut flash = Flash::<_, Blocking, FLASH_BYTES>::new_blocking(pins.FLASH);
     let mut id = [0; 8];
     unwrap!(flash.blocking_unique_id(&mut id));
@@ -57,7 +57,7 @@ async fn main(spawner: Spawner) -> ! {
     let pages = 1920 << 10..2048 << 10;
     let rating = Rating { erases: 100_000, erase_milliseconds: 400 };
     let hardware = Hardware { seed, flash, pages, rating, has_wifi: true };
-    witness::run(hardware, stack, || watchdog.feed(PATIENCE)).await
+    witness::run(hardware, stack, || watchdog.feed(WATCHDOG_TIMEOUT)).await
 }
 
 #[embassy_executor::task]
