@@ -3,6 +3,7 @@
 use rand_core::Rng;
 
 use super::Raft;
+use super::latency::REPLY_DELAYS;
 use super::link::{Link, Owed};
 use super::role::{Campaign, Role};
 use super::transfer::DECLINED;
@@ -145,7 +146,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 if took < self.options.timing.election_min { Ticks(0) } else { took };
         } else if !campaign.is_handover {
             // The vote may be split, and the silent voters dead.
-            campaign.patience = campaign.patience.min(self.latency.reply_time());
+            campaign.patience = campaign.patience.min(self.latency.broadcast().times(REPLY_DELAYS));
         }
         let ends_at = campaign.ends_at(self.timeout);
         self.arm(ends_at);
@@ -163,7 +164,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if let Some(next) = round.next(self.now, timing.election_min).filter(|_| !is_alone) {
             return self.ask_again(next);
         }
-        self.latency.on_round_trip(self.now.since(round.began), &timing);
+        self.latency.on_round(self.now.since(round.began), &timing);
         self.become_candidate(false);
     }
 
@@ -195,13 +196,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// was sent before. The other voters' disks are expected to be about as slow as ours.
     #[cold]
     pub(super) fn on_vote_durable(&mut self) {
+        let took = self.latency.on_vote_written();
         match &mut self.role {
             Role::Follower(follower) if follower.leader.is_none() && self.hard.vote.is_some() => {
-                let took = self.latency.write().min(self.options.timing.election_max);
-                follower.since = self.now.plus(took);
+                follower.since = self.now.plus(took.min(self.options.timing.election_max));
             }
             Role::Candidate(campaign) => {
-                campaign.patience = campaign.patience.max(self.latency.reply_time());
+                campaign.patience =
+                    campaign.patience.max(self.latency.broadcast().times(REPLY_DELAYS));
             }
             Role::Blank(_) | Role::Follower(_) | Role::PreCandidate(_) | Role::Leader(_) => {}
         }
@@ -218,7 +220,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             let before =
                 if campaign.is_handover { Ticks::NEVER } else { self.latency.round_trip() };
             let took = before.min(self.now.since(campaign.since));
-            self.latency.on_round_trip(took, &self.options.timing);
+            self.latency.on_round(took, &self.options.timing);
             self.become_leader();
         }
     }

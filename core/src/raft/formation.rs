@@ -444,7 +444,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.hard_changed();
         self.adopt_configuration();
         let took = if named == PeerSet::EMPTY { Ticks(0) } else { self.now.since(proposed_at) };
-        self.latency.on_round_trip(took, &self.options.timing);
+        self.latency.on_round(took, &self.options.timing);
         count(&mut self.counters.elections);
         self.lead_from(entry.index, entry.index);
     }

@@ -1,4 +1,4 @@
-//! The two measured delays, a round trip and a write, and the waits that follow from them.
+//! The measured delays of round trips and of writes, and the waits that follow from them.
 //!
 //! Only liveness depends on these. Promises, loyalty and listening before forming stay as configured.
 
@@ -15,18 +15,32 @@ use crate::types::Ticks;
 pub(crate) struct Latency {
     /// A round trip to a quorum in an election, and then to the leader's slowest follower.
     round_trip: Ticks,
-    /// The slowest recent write. The other members' disks are assumed to be like ours.
+    /// The slowest usual write. The other members' disks are assumed to be like ours.
     write: Ticks,
+    last_write: Ticks,
+    /// The last write of a term or a vote, which may take more syncs than one of entries.
+    vote_write: Ticks,
     /// When the storage began its current write; `NEVER` while it is idle.
     busy_since: Ticks,
 }
 
 impl Latency {
-    pub(crate) const UNKNOWN: Self =
-        Self { round_trip: Ticks(0), write: Ticks(0), busy_since: Ticks::NEVER };
+    pub(crate) const UNKNOWN: Self = Self {
+        round_trip: Ticks(0),
+        write: Ticks(0),
+        last_write: Ticks(0),
+        vote_write: Ticks(0),
+        busy_since: Ticks::NEVER,
+    };
 
-    pub(crate) fn on_round_trip(&mut self, took: Ticks, timing: &Timing) {
+    /// Handles a round of an election or a formation.
+    pub(crate) fn on_round(&mut self, took: Ticks, timing: &Timing) {
         self.round_trip = took.min(timing.longest_broadcast());
+    }
+
+    /// Takes a leader's estimate for its slowest follower.
+    pub(crate) const fn on_heartbeat(&mut self, round_trip: Ticks) {
+        self.round_trip = round_trip;
     }
 
     #[inline]
@@ -38,7 +52,9 @@ impl Latency {
     #[inline]
     pub(crate) fn on_written(&mut self, now: Ticks, is_busy: bool, timing: &Timing) {
         let took = now.since(self.busy_since).min(timing.longest_broadcast());
-        self.write = took.max(Ticks(self.write.0 - self.write.0.div_ceil(WRITES_TO_FORGET)));
+        // One stall says nothing about the next write, and a quiet cluster would never unlearn it.
+        let repeated = took.min(core::mem::replace(&mut self.last_write, took));
+        self.write = repeated.max(Ticks(self.write.0 - self.write.0.div_ceil(WRITES_TO_FORGET)));
         self.busy_since = if is_busy { now } else { Ticks::NEVER };
     }
 
@@ -48,29 +64,33 @@ impl Latency {
         self.round_trip
     }
 
-    pub(crate) const fn write(&self) -> Ticks {
-        self.write
+    /// Notes that the last write was a term's or a vote's, and returns its duration.
+    pub(crate) const fn on_vote_written(&mut self) -> Ticks {
+        self.vote_write = self.last_write;
+        self.vote_write
     }
 
-    /// The broadcast time (section 5.6), for a reply that waits for a write. Every wait is a multiple
-    /// of it, which covers the shorter part.
+    /// The broadcast time (section 5.6) for a vote. Every wait is a multiple of it,
+    /// which covers the shorter part.
     #[inline(never)]
-    pub(crate) fn broadcast(&self) -> Ticks {
-        self.round_trip.max(self.write)
-    }
-
-    /// How long to wait for such a reply, which may need a retry, or wait for another write first.
-    pub(crate) fn reply_time(&self) -> Ticks {
-        self.broadcast().times(3)
+    pub(crate) const fn broadcast(&self) -> Ticks {
+        if self.round_trip.0 > self.vote_write.0 { self.round_trip } else { self.vote_write }
     }
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// The longer of a round trip to the voters and a recent write (section 5.6), or zero.
+    /// The longer of a round trip to the voters and the write of the last vote (section 5.6), or zero.
+    #[doc(hidden)] // For the simulator.
+    #[must_use]
+    pub const fn broadcast_time(&self) -> Ticks {
+        self.latency.broadcast()
+    }
+
+    /// A round trip to the voters, or zero.
     #[doc(hidden)] // For `coracle-server`.
     #[must_use]
-    pub fn broadcast_time(&self) -> Ticks {
-        self.latency.broadcast()
+    pub const fn round_trip_time(&self) -> Ticks {
+        self.latency.round_trip
     }
 
     /// How long storage may make no progress before it counts as stalled.
@@ -79,10 +99,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.options.timing.election_max.times(4)
     }
 
-    /// The time that a healthy member may need to store an entry.
+    /// The time that a healthy member may need to store an entry or a vote.
     #[inline(never)]
     pub(super) fn write_time(&self) -> Ticks {
-        self.latency.reply_time().min(self.stall_time())
+        self.latency.broadcast().max(self.latency.write).times(REPLY_DELAYS).min(self.stall_time())
     }
 
     /// The time that a healthy member may need to replace a small snapshot. That takes about six
@@ -95,10 +115,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// The time for a successor to catch up, and then for a `TimeoutNow`, the election and its first
     /// append.
     pub(super) fn succession_time(&self, to_catch_up: Ticks) -> Ticks {
-        let election = self.latency.round_trip.times(3).max(self.write_time());
+        let election = self.latency.round_trip.times(REPLY_DELAYS).max(self.write_time());
         self.options.timing.election_min.max(election.plus(to_catch_up))
     }
 }
+
+/// How many of those delays a reply may take, since it may need a retry or wait for another write.
+pub(super) const REPLY_DELAYS: u64 = 3;
 
 /// Each write lowers the estimate by one part in this many, unless it is as slow.
 const WRITES_TO_FORGET: u64 = 16;

@@ -30,6 +30,8 @@ pub(crate) struct Leader<const N: usize> {
     pub(crate) heartbeat_at: Ticks,
     /// When to check that a quorum still responds.
     pub(crate) quorum_at: Ticks,
+    /// Whether a quorum has answered in this term.
+    pub(crate) is_heard: bool,
     /// The read round in progress.
     pub(crate) round: Option<Round>,
     /// The snapshot chunks that may still be sent before the next heartbeat.
@@ -59,6 +61,7 @@ impl<const N: usize> Leader<N> {
             first,
             heartbeat_at: now.plus(timing.heartbeat),
             quorum_at: now.plus(timing.election_min),
+            is_heard: false,
             round: None,
             chunks_left: chunks,
             chunk_turn: 0,
@@ -381,7 +384,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             leader.heartbeat_at = now.plus(heartbeat);
             count(&mut self.counters.heartbeats);
             if let Some(slowest) = leader.slowest_round_trip() {
-                self.latency.on_round_trip(slowest, &self.options.timing);
+                self.latency.on_heartbeat(slowest);
             }
         }
         let is_round = leader.round.is_some();

@@ -5,6 +5,7 @@ use rand_core::Rng;
 use super::Raft;
 use super::election::PreVoteRound;
 use super::formation::Formation;
+use super::latency::REPLY_DELAYS;
 use super::leader::{Leader, NO_ENTRY};
 use super::progress::Progress;
 use crate::configuration::Address;
@@ -213,7 +214,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             // measures the voters' disks, which may be why the last campaign failed.
             self.options.timing.longest_broadcast()
         } else {
-            self.latency.reply_time()
+            self.latency.round_trip().times(REPLY_DELAYS)
         };
         self.role = Role::Candidate(Campaign { is_handover, patience, is_repeated, ..campaign });
         self.count_votes();

@@ -162,9 +162,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let Role::Leader(leader) = &mut self.role else { return };
         let (timing, round_trip) = (&self.options.timing, self.latency.round_trip());
         // The first check allows for slow writes, but only until a quorum has answered.
-        let soon = self.now.plus(timing.election_max.max(round_trip));
-        if leader.quorum_at > soon && self.quorums.has_quorum(leader.timed()) {
-            leader.quorum_at = soon;
+        if !leader.is_heard && self.quorums.has_quorum(leader.timed()) {
+            let soon = self.now.plus(timing.election_max.max(round_trip));
+            (leader.is_heard, leader.quorum_at) = (true, leader.quorum_at.min(soon));
         }
         if self.now >= leader.quorum_at {
             // On a slow network, replies may be further apart than an election timeout.

@@ -341,8 +341,8 @@ pub fn a_leader_whose_writes_were_slow_waits_longer_for_its_successor_to_catch_u
         }
         waited / ELECTION_MAX.0
     });
-    // Eighteen write times, but at most twenty election timeouts.
-    assert_eq!(waits, [0, 8, 20, 20]);
+    // One slow write alone adds nothing.
+    assert_eq!(waits, [0, 0, 8, 13]);
 }
 
 /// The order is stale if a later append overtakes it, and the transfer may last only two heartbeats.

@@ -48,7 +48,7 @@ impl Leaving {
         if let Stage::Asked = self.stage {
             let is_needed = node.raft().role() == RoleName::Leader && has_other_voters(node);
             // The successor must receive the order, win the election and announce it.
-            let least = node.raft().broadcast_time().times(3);
+            let least = node.raft().round_trip_time().times(3);
             let (silence, ends_at) =
                 (self.answer_patience.max(least), now.plus(self.patience.max(least)));
             self.stage = if is_needed {

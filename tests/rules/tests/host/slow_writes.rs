@@ -56,30 +56,31 @@ fn a_slow_election_delays_the_first_quorum_check_only_until_round_trips_are_know
 }
 
 /// The stall timeout is 24 heartbeats. Twelve write times are added, but at most three such timeouts.
-/// A quick write lowers the write time by a sixteenth.
+/// One slow write does not count, and a quick one lowers the write time by a sixteenth.
 #[test]
 fn a_leader_whose_writes_have_been_slow_bears_a_longer_stall() {
-    for (took, write_beats, beats) in
-        [(0, 0, 25), (20, 0, 25 + 22), (0, 2, 25 + 24), (100, 2, 25 + 72)]
-    {
-        let mut bench = Bench::follower(&[1]);
-        let sent = elect(&mut bench, took, &[ONE, THREE]);
-        answer(&mut bench, &sent, &[ONE, THREE]);
-        let run = |bench: &mut Bench, beats| {
-            for _ in 0..beats {
-                beats_until(bench, &[ONE, THREE], |_| true);
-            }
-        };
-        run(&mut bench, 1);
+    let cases: [(&[u64], u64); 5] = [
+        (&[2], 25),
+        (&[2, 0, 2], 25),
+        (&[2, 2], 25 + 24),
+        (&[2, 2, 0], 25 + 22),
+        (&[10, 10], 25 + 72),
+    ];
+    for (writes, beats) in cases {
+        let mut bench = Bench::leader(&[1]);
         bench.persisting = Persisting::Submitted;
-        bench.propose(b"x");
-        bench.drive();
-        run(&mut bench, write_beats);
-        bench.finish(0);
-        run(&mut bench, 1);
+        for write_beats in writes {
+            bench.propose(b"x");
+            bench.drive();
+            for _ in 0..*write_beats {
+                beats_until(&mut bench, &[ONE, THREE], |_| true);
+            }
+            bench.finish(0);
+        }
+        beats_until(&mut bench, &[ONE, THREE], |_| true);
         bench.propose(b"y");
         let waited = beats_until(&mut bench, &[ONE, THREE], is_handing_over);
-        assert_eq!(waited, Some(beats), "election: {took}, write: {write_beats}");
+        assert_eq!(waited, Some(beats), "{writes:?}");
     }
 }
 
