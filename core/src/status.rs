@@ -352,7 +352,9 @@ impl Status {
         {
             health.stale.certificate_expires = _expires.filter(|seconds| *seconds > 0);
             (health.diverged_from, health.has_bad_snapshot) = _machine.unwrap_or_default();
-            (health.outsiders, health.never_leads) = next(_more).0.unwrap_or_default();
+            let (outsiders, more) = next(_more);
+            health.outsiders = outsiders.unwrap_or_default();
+            health.never_leads = next(more).0.unwrap_or_default();
         }
         Some(Self { health: Some(health), upgrade, witness, crowding, ..status })
     }

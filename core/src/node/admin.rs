@@ -64,10 +64,15 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 
     /// Judges the committed members of a leader that a majority has just confirmed. `address` is
-    /// where they reach this node.
+    /// where they reach this node, and `waits` says whether it waits for an operator to add it.
     #[doc(hidden)] // For `coracle-server`.
-    pub fn confirm_members(&mut self, members: &[Member], address: &Address) -> Membership {
-        self.raft.confirm_members(members, address)
+    pub fn confirm_members(
+        &mut self,
+        members: &[Member],
+        address: &Address,
+        waits: bool,
+    ) -> Membership {
+        self.raft.confirm_members(members, address, waits)
     }
 
     /// Whether the change keeps the voters' ids. Without storage they must stay the initial ones,

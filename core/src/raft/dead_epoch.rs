@@ -79,7 +79,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return;
         }
         let is_complete = self.is_round_complete();
-        if is_complete || !self.inquiry.rounds.retry() {
+        // A node that never campaigns has only these answers to tell it who is there now.
+        let is_outdated = self.never_leads && self.inquiry.asked_at <= self.loyal_until;
+        if is_complete || is_outdated || !self.inquiry.rounds.retry() {
             self.inquiry.rounds.begin(Nonce(nonzero(&mut self.random)), is_complete);
             self.links.iter_mut().for_each(|link| link.seen.is_current = false);
         }

@@ -257,7 +257,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// node that can complete the change (thesis 4.2.2).
     pub(super) fn may_campaign(&self) -> bool {
         let index = self.configuration.index;
-        if self.never_leads && !self.is_forming() || self.is_contradicted {
+        if self.never_leads && !self.is_forming() && !self.is_sole_survivor()
+            || self.is_contradicted
+        {
             return false;
         }
         if self.quorums.has_us() || index <= self.commit {

@@ -133,18 +133,27 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// count as equal, since datagrams are then routed by id.
     #[must_use]
     pub fn is_removed(&self) -> bool {
-        self.listing().is_none()
-            && self.standing.knows_all
-            && !self.is_changing()
-            && self.membership(&self.configuration.members, &self.options.address, false)
-                == Membership::Removed
+        if self.listing().is_some() || !self.standing.knows_all || self.is_changing() {
+            return false;
+        }
+        let is_final = self.standing.stage == Stage::Established;
+        let may_be_added = self.options.is_joining || self.is_unlisted();
+        let members = &self.configuration.members;
+        self.membership(members, &self.options.address, is_final, may_be_added)
+            == Membership::Removed
     }
 
     /// Takes the committed members of a leader that a majority has just confirmed, for a node that its
-    /// log does not inform. `address` is where those members reach this node.
-    pub(crate) fn confirm_members(&mut self, members: &[Member], address: &Address) -> Membership {
-        let membership = self.membership(members, address, true);
-        if membership == Membership::Member && !self.standing.was_listed() {
+    /// log does not inform. `address` is where those members reach this node, and `waits` says whether
+    /// it waits for an operator to add it.
+    pub(crate) fn confirm_members(
+        &mut self,
+        members: &[Member],
+        address: &Address,
+        waits: bool,
+    ) -> Membership {
+        let membership = self.membership(members, address, !self.is_unlisted(), waits);
+        if membership == Membership::Member && self.is_unlisted() {
             self.standing.on_listed(Index::ZERO);
         }
         membership
@@ -157,15 +166,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         !self.standing.was_listed()
     }
 
-    /// Judges a committed list. Unless it `is_confirmed`, a later one may be on its way.
-    fn membership(&self, members: &[Member], address: &Address, is_confirmed: bool) -> Membership {
-        let Standing { stage, is_restarted, .. } = self.standing;
-        let (is_established, was_listed) = (stage == Stage::Established, stage != Stage::Unlisted);
-        let mut absent = match is_confirmed || was_listed {
-            // A founder's id has been a member from the start.
-            true if !self.options.is_joining => Membership::Removed,
-            true | false => Membership::Waiting,
-        };
+    /// Judges a committed list. It `is_final` if it is known to follow one that named this node.
+    fn membership(
+        &self,
+        members: &[Member],
+        address: &Address,
+        is_final: bool,
+        may_be_added: bool,
+    ) -> Membership {
+        let mut absent = if may_be_added { Membership::Waiting } else { Membership::Removed };
         let mut is_here = false;
         for named in members.iter().filter(|it| it.member.id == self.options.id) {
             if named.member == self.member() {
@@ -175,10 +184,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             is_here |= named.address == *address;
         }
         // An incarnation at our address is dead, unless it took over while we were running.
-        if is_here && (is_restarted || !is_established) {
+        if is_here && (self.standing.is_restarted || self.standing.stage != Stage::Established) {
             return Membership::Displaced;
         }
-        if is_established || is_confirmed && was_listed { Membership::Removed } else { absent }
+        if is_final { Membership::Removed } else { absent }
     }
 
     /// Updates the standing after an append, or after we commit as leader. `is_fresh` is false if the

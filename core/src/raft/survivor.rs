@@ -107,6 +107,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         has_waited.then_some(()).ok_or(FoundAloneError::TooEarly)
     }
 
+    /// Whether this node has founded its cluster by a recovery, and is its only voter or has
+    /// just begun to promote others, which may not know that yet.
+    pub(super) fn is_sole_survivor(&self) -> bool {
+        self.quorums.old.has_us
+            && self.quorums.old.voters == 1
+            && self.hard.epoch == Epoch::founded_by(self.options.cluster, self.member())
+    }
+
     /// Checks that the node holds data from which a new cluster can continue.
     fn can_found_alone(&self) -> Result<(), FoundAloneError> {
         if self.is_poisoned() {

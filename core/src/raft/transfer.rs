@@ -102,7 +102,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Stops this node from ever campaigning, for a slow or distant server. It still votes. If it
-    /// has formed the cluster, it leads, or campaigns, until another voter can.
+    /// has formed or recovered the cluster, it leads, or campaigns, until another voter can.
     ///
     /// Its log is still useful: it lends the next leader any entries that only it and the lost
     /// leader held. A transfer to it fails. The cluster has no leader while all other servers are

@@ -31,10 +31,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// new witness. It stores only that and its hard state, and its log stays empty.
     pub fn be_witness(&mut self, seen: EntryId) {
         self.is_witness = true;
-        // It stores no configuration, so having been in an epoch must do as proof.
-        if self.standing.is_restarted() {
-            self.standing.on_listed(Index::ZERO);
-        }
         self.log.reset(seen);
         self.durability.replaced(seen.index);
     }

@@ -193,6 +193,11 @@ impl Settings {
         Ok(node)
     }
 
+    /// Whether only an operator adds this node.
+    pub(crate) const fn waits(&self) -> bool {
+        matches!(self.joining, Joining::Waits)
+    }
+
     pub(crate) fn assemble<M: StateMachine>(
         &self,
         raft: HostRaft,

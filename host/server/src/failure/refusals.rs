@@ -55,8 +55,7 @@ pub fn found_error(error: FoundAloneError) -> String {
             )
         }
         FoundAloneError::HasQuorum => {
-            "a majority of the voters answers, and can elect a leader without \
-            this"
+            "a majority of the voters answers; if they elect no leader, see `coracle health`"
                 .to_owned()
         }
         FoundAloneError::TooEarly => {

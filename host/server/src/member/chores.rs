@@ -172,13 +172,12 @@ impl<M: ThreadMachine> Member<M> {
             let others = listing.list.places().into_iter().filter(|(other, _)| *other != id);
             let own = chores.moving.toward(others.map(|(_, address)| address), network);
             let address = own.map_or(Address::EMPTY, encode);
-            match node.confirm_members(&listing.list.members, &address) {
-                Membership::Member => {}
-                Membership::Waiting if chores.removal.waits() => {}
+            match node.confirm_members(&listing.list.members, &address, self.settings.waits()) {
+                Membership::Member | Membership::Waiting => {}
                 Membership::Displaced => {
                     own.inspect(|own| chores.other_cluster.on_displaced(node, listing, *own, now));
                 }
-                Membership::Waiting | Membership::Removed => {
+                Membership::Removed => {
                     warn!(
                         "Node {id} was removed from its cluster while it heard no leader; to let it join again, \
                          move its directory away first"

@@ -24,7 +24,7 @@ use crate::address::from_here;
 use crate::address::roster::Roster;
 use crate::datagram::filter::Way;
 use crate::platform::HostNode;
-use crate::settings::{Joining, Settings};
+use crate::settings::Settings;
 use crate::text::entries::{Describe, content};
 use alarms::Alarms;
 use copies::Copies;
@@ -98,7 +98,7 @@ impl Journal {
             condition: None,
             leader: None,
             first_election: FirstElection::new(node, timing),
-            outside: Outside::new(&counters, matches!(settings.joining, Joining::Waits)),
+            outside: Outside::new(&counters, settings.waits()),
             silence: Silence::new(timing.election_max),
             forgetful: Forgetful::default(),
             copies: Copies::default(),

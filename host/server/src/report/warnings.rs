@@ -66,7 +66,7 @@ pub fn of(status: &Status) -> Vec<Warning> {
     let warnings = disk(&health)
         .filter(|it| !is_mistaken(it))
         .into_iter()
-        .chain(leaderless.and_then(|span| no_leader(span, &health)));
+        .chain(leaderless.and_then(|span| no_leader(span, health.outsiders.other_key)));
     let warnings = warnings.chain(copies).chain(late).chain(status.crowding.and_then(no_room));
     let alarms = [
         health.other_cluster.map(other_cluster),
@@ -198,12 +198,9 @@ fn disk(health: &Health) -> Option<Warning> {
     Some(Warning { kind, r#for: Some(span), text })
 }
 
-fn no_leader(span: u64, health: &Health) -> Option<Warning> {
-    let why = match health.outsiders.other_key {
+fn no_leader(span: u64, other_key: Option<NodeId>) -> Option<Warning> {
+    let why = match other_key {
         Some(id) => format!("node {id} is running, but sends with another key"),
-        None if health.never_leads => {
-            "the node runs with --never-lead, and no other one is elected".to_owned()
-        }
         None => "the node reaches no majority, or no node is elected".to_owned(),
     };
     let text = format!("no leader for {}: {why}; commands and reads wait", rounded(span));
@@ -213,8 +210,10 @@ fn no_leader(span: u64, health: &Health) -> Option<Warning> {
 /// What to do if only a server that never leads could lead. Without a disk, a restart loses its data.
 pub const fn never_lead_remedy(is_durable: bool) -> &'static str {
     match is_durable {
-        true => "start the servers that are down, or restart this one without that option",
-        false => "reconnect the other servers, or stop them and run `coracle recover` on this one",
+        true => "restart it without that option, or start another server that has its data",
+        false => {
+            "reconnect another server that has its data, or stop all others and run `coracle recover --server` with its address"
+        }
     }
 }
 

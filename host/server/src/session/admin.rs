@@ -136,7 +136,7 @@ impl Session {
                 let now = leader.map_or_else(
                     || "no leader is known".to_owned(),
                     |leader| {
-                        format!("node {leader} leads; a node that is set never to lead declines")
+                        format!("node {leader} leads; the other may have a slow disk, or be set never to lead")
                     },
                 );
                 return Err(Failure::Unknown(format!(

@@ -83,7 +83,7 @@ impl Observed {
         let is_explained = health.problems.iter().any(|it| it.kind != "unsafe_version");
         if health.survives == 0 && !is_explained {
             let text = "the cluster stops if one member fails".to_owned();
-            let remedy = "run at least three voters, and more servers than --copies requires";
+            let remedy = "run at least three voters, more servers than --copies requires, and two without --never-lead";
             health.problems.push(Problem::new(Warn, "no_redundancy", text, remedy));
         }
         health.summary = match Cause::of(&self.members, &self.statuses) {
@@ -166,7 +166,12 @@ impl Observed {
         let copies = self.statuses.iter().filter_map(|it| Some(it.witness?.least_copies)).max();
         let copies = copies.filter(|_| voters.iter().any(|(_, it)| it.witness)).unwrap_or(1).max(1);
         let servers = able.clone().filter(|(_, it)| !it.witness).count();
-        let spare_servers = servers.saturating_sub(copies.into());
+        let may_lead = |(listed, it): &&(&coracle::Member, &Member)| {
+            !it.witness
+                && !self.status_of(listed).and_then(|it| it.health).is_some_and(|it| it.never_leads)
+        };
+        let spare_leaders = able.clone().filter(may_lead).count().saturating_sub(1);
+        let spare_servers = servers.saturating_sub(copies.into()).min(spare_leaders);
         able.count().saturating_sub(voters.len() / 2 + 1).min(spare_servers)
     }
 
@@ -210,7 +215,7 @@ impl Observed {
                 "start the members that are down; if they are lost for good, see `coracle recover` or `coracle restore`"
             }
             Cause::NeverLeads { .. } => {
-                "afterwards, give it `priority = 0` instead, so that it leads as a last resort"
+                "once all members are ready again, give it `priority = 0` instead, so that it leads as a last resort"
             }
             Cause::Disk { .. } => "free space on that disk, or replace it",
             _ => "check that UDP passes between all members, and read their logs",
@@ -250,7 +255,10 @@ impl Observed {
                 } else if self.is_foreign(new) {
                     (" belongs to another cluster now", other_clusters::REMEDY)
                 } else {
-                    (lost, "wait until a leader has admitted it again")
+                    (
+                        lost,
+                        "wait until a leader has admitted it again; with --wait-to-be-added it needs `coracle member add`",
+                    )
                 };
                 warn("member_lost_data", text, remedy)
             } else if self.has_other_key(listed.member.id) {

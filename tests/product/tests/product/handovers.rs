@@ -38,7 +38,7 @@ fn the_error_and_the_log_name_the_option_if_only_a_server_that_never_leads_has_t
         until_logged(
             sim,
             3,
-            "it runs with --never-lead. If no other server has its data, start the",
+            "It runs with --never-lead: if `coracle health` names that as the cause, restart it",
         );
 
         sim.configure(3, |spec| spec.never_leads = false);

@@ -118,12 +118,15 @@ fn a_node_keeps_waiting_when_adding_it_fails_and_can_be_added_again() {
             sim.heal();
             sim.sleep(Duration::from_secs(20));
             assert!(sim.runs(4));
+            sim.start(4);
+            sim.sleep(Duration::from_secs(20));
+            assert!(sim.runs(4), "after a restart too");
             until_logged(sim, 4, "run `coracle member add` again");
 
             add(sim, until_leader(sim)).unwrap();
             until_voters(sim, &[1, 2, 3, 4]);
             assert!(matches!(add(sim, 1), Err(Failure::Refused(why)) if why.contains("already")));
-            sim.sleep(Duration::from_secs(5));
+            sim.sleep(Duration::from_secs(1));
             remove(sim, 4);
             until_removed(sim, 4);
         });

@@ -21,7 +21,7 @@ use crate::failure::refusals::{change_error, may_follow_success};
 use crate::inquiry::{Inquiries, NoAnswer, Task};
 use crate::platform::HostNode;
 use crate::report::Listing;
-use crate::settings::{Joining, Settings};
+use crate::settings::Settings;
 
 pub struct OtherCluster {
     inquiries: Inquiries,
@@ -36,6 +36,8 @@ pub struct OtherCluster {
     has_sent: bool,
     /// When to ask the leader; never while the node waits for an operator to add it.
     ask_at: Ticks,
+    /// When to remind that operator.
+    warn_at: Ticks,
     /// Why the request to be taken back has failed, if it has.
     outcome: Task<Result<(), Refusal>>,
 }
@@ -56,11 +58,8 @@ impl OtherCluster {
             leader: None,
             sender: None,
             has_sent: false,
-            ask_at: if matches!(settings.joining, Joining::Waits) {
-                Ticks::NEVER
-            } else {
-                Ticks(0)
-            },
+            ask_at: if settings.waits() { Ticks::NEVER } else { Ticks(0) },
+            warn_at: Ticks(0),
             outcome: Task::NONE,
         }
     }
@@ -163,6 +162,13 @@ impl OtherCluster {
     ) {
         let (raft, places) = (node.raft(), listing.list.places());
         let member = raft.member();
+        if self.ask_at == Ticks::NEVER && now >= self.warn_at {
+            self.warn_at = now.plus(WARNING_INTERVAL);
+            warn!(
+                "Node {} has lost its place to another incarnation: if that one has ended, run `coracle member add` again",
+                member.id
+            );
+        }
         if now < self.ask_at || self.outcome.is_running() || !places.contains(&(member.id, own)) {
             return;
         }
@@ -242,5 +248,6 @@ async fn ask_back(
     }
 }
 
+const WARNING_INTERVAL: Ticks = Ticks(60_000_000);
 const RETRY_INTERVAL: Ticks = Ticks(2_000_000);
 const ANSWER_LIMIT: Ticks = Ticks(5_000_000);

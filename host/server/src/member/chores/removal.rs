@@ -13,7 +13,7 @@ use crate::limits::MAX_NODES;
 use crate::member::contacts::Contacts;
 use crate::platform::HostNode;
 use crate::report::Listing;
-use crate::settings::{Joining, Settings};
+use crate::settings::Settings;
 
 /// Asks the others for their members while this one hears no leader, or waits to be added.
 pub struct Removal {
@@ -23,8 +23,7 @@ pub struct Removal {
     joined: Option<String>,
     /// Whether only an operator adds this node.
     waits: bool,
-    /// How long it waits for a leader, and then between two checks.
-    interval: Ticks,
+    election_max: Ticks,
     ask_at: Option<Ticks>,
     check: Task<Option<Finding>>,
 }
@@ -38,14 +37,9 @@ pub struct Finding {
 
 impl Removal {
     pub fn new(settings: &Settings, listen: SocketAddr, inquiries: Inquiries) -> Self {
-        let (joined, interval) = (settings.joined(), settings.timing.election_max.times(TIMEOUTS));
-        let waits = matches!(settings.joining, Joining::Waits);
-        Self { inquiries, listen, joined, waits, interval, ask_at: None, check: Task::NONE }
-    }
-
-    /// Whether an operator may still add this node. One that asks by itself does so only once.
-    pub const fn waits(&self) -> bool {
-        self.waits
+        let (joined, election_max) = (settings.joined(), settings.timing.election_max);
+        let waits = settings.waits();
+        Self { inquiries, listen, joined, waits, election_max, ask_at: None, check: Task::NONE }
     }
 
     /// Returns the result of a check. A node that `is_outside` has not been added yet.
@@ -63,9 +57,12 @@ impl Removal {
             (self.ask_at, self.check) = (None, Task::NONE);
             return None;
         }
-        let ask_at = *self.ask_at.get_or_insert_with(|| now.plus(self.interval));
+        // With a leader the answer comes soon, and must come before the node may be removed again.
+        let timeouts = if raft.leader().is_some() { 1 } else { TIMEOUTS };
+        let next = now.plus(self.election_max.times(timeouts));
+        let ask_at = *self.ask_at.insert(self.ask_at.map_or(next, |at| at.min(next)));
         if now >= ask_at && !self.check.is_running() {
-            self.ask_at = Some(now.plus(self.interval));
+            self.ask_at = Some(next);
             self.start(node, contacts);
         }
         self.check.poll().flatten()

@@ -72,8 +72,8 @@ impl Outside {
         let raft = node.raft();
         if self.waits && raft.is_unlisted() && raft.role() != RoleName::Blank {
             return warn!(
-                "this node hears no leader, and does not know that it was added: if `coracle member list` \
-                 lacks it, run `coracle member add` again"
+                "this node hears no leader, and does not know that it was added: stop it if it was removed, \
+                 and otherwise run `coracle member add` again"
             );
         }
         if raft.is_witness() && raft.role() != RoleName::Blank {

@@ -65,13 +65,8 @@ impl Silence {
         if !is_lost && search.is_due(now) {
             search.told = Some(now);
             let span = std::time::Duration::from_micros(now.since(search.since).0).as_secs_f64();
-            let why = match raft.never_leads() {
-                true => format!(
-                    "it runs with --never-lead. If no other server has its data, {}",
-                    never_lead_remedy(node.storage().is_durable())
-                ),
-                false => reason(id, raft.configuration(), &search.answered, name),
-            };
+            let remedy = raft.never_leads().then(|| never_lead_remedy(node.storage().is_durable()));
+            let why = reason(id, raft.configuration(), &search.answered, name, remedy);
             warn!("Node {id} has had no leader for {span:.1} s: {why}");
         }
     }
@@ -100,12 +95,14 @@ impl Search {
     }
 }
 
-/// The reason that there is no leader, as far as this member can tell.
+/// The reason that there is no leader, as far as this member can tell. One that never leads has a
+/// `remedy` for that.
 fn reason<const N: usize>(
     own: NodeId,
     configuration: &Configuration<N>,
     answered: &[NodeId],
     name: Name<'_>,
+    remedy: Option<&str>,
 ) -> String {
     let members = configuration.members.iter();
     let voters = members.filter(|member| member.part.is_in_new_half());
@@ -116,7 +113,12 @@ fn reason<const N: usize>(
     let names = silent.join(", ");
     if 2 * (count - silent.len()) > count {
         let but = if silent.is_empty() { String::new() } else { format!(", but for {names}") };
-        return format!("the other voters answer{but}, and none is elected");
+        let option = remedy.map_or_else(String::new, |remedy| {
+            format!(
+                ". It runs with --never-lead: if `coracle health` names that as the cause, {remedy}"
+            )
+        });
+        return format!("the other voters answer{but}, and none is elected{option}");
     }
     format!("it reaches no majority, since there is no answer from {names}")
 }
@@ -140,7 +142,7 @@ mod tests {
             configuration.members.push(member).unwrap();
         }
         let answered: Vec<NodeId> = answered.iter().copied().map(NodeId).collect();
-        reason(NodeId(8001), &configuration, &answered, &|it| it.member.id.to_string())
+        reason(NodeId(8001), &configuration, &answered, &|it| it.member.id.to_string(), None)
     }
 
     #[test]
