@@ -110,8 +110,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                         found.map_or(ChangeError::UnknownMember, |_| ChangeError::NothingToDo)
                     );
                 };
-                // It stays a recruit until it has caught up.
-                if !self.is_close(recruit.member) {
+                // It stays a recruit until a committed entry lists it, and it has caught up.
+                let is_listed = self.configuration.find(recruit.member).is_some();
+                if !is_listed || !self.is_close(recruit.member) {
                     recruit.part = Part::Recruit;
                     return Ok(());
                 }

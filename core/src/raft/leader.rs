@@ -293,7 +293,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// initial ones. Any later leader is one of them, and held those entries before it entered its
     /// term. Without this rule, logs full of uncommitted entries would stay full. It would be
     /// unsafe after a membership change, because a node that has lost its vote may still be
-    /// elected.
+    /// elected. And no newcomer can be, since it votes only after a committed entry has listed it.
     pub(super) fn maybe_commit(&mut self) {
         let Role::Leader(leader) = &self.role else { return };
         let by_quorum = self.held_by(leader, Half::quorum);

@@ -5,8 +5,8 @@
 //! missing entries, and then votes for it. A candidate asks only after a failed election, because a
 //! node with a newer log would otherwise be elected sooner.
 //!
-//! This is safe because the newer of two logs contains every entry of the older one that is
-//! committed or could still commit. So the entries that a candidate overwrites are neither. It does
+//! This is safe because the newer of two logs contains every entry of the older one whose copy there a
+//! leader has counted towards a commit, or still could. So a candidate overwrites no such copy. It does
 //! not acknowledge lent entries, and commits nothing before it leads.
 //!
 //! Only entries of terms below the candidate's are lent. An entry of its own term was written by the node that won

@@ -57,6 +57,16 @@ pub fn all_voters_may_change_at_once() {
     assert!(!bench.raft.is_changing());
 }
 
+/// The leader still knows the progress of a node that it has just removed. The rule for logs without
+/// space relies on a committed entry that lists each newcomer before it votes.
+pub fn one_change_cannot_both_add_a_node_and_give_it_a_vote() {
+    let mut bench = learners_at_hand();
+    bench.raft.change(&[Change::Remove(FOUR)]).expect("a leader changes its members");
+    commit_by(&mut bench, &[ONE, THREE, FOUR, FIVE]);
+    bench.raft.change(&[add(FOUR, false), Change::Promote(FOUR)]).expect("the removal is done");
+    assert!(parts(&bench).contains(&(4, Part::Recruit)));
+}
+
 /// Thesis 4.2.1: a new voter catches up first, and is promoted once it has the log.
 pub fn a_recruit_is_promoted_when_it_has_the_log() {
     let mut bench = Bench::leader(&[1]);
