@@ -78,7 +78,7 @@ errors! {
     Shrunk = -17, "the log or the datagrams are smaller than when the node joined: restore the earlier sizes";
     Stored = -18, "the stored state is inconsistent";
     FlashFailed = -20, "the node has stopped: a flash callback failed, or a write did not read back; start it again";
-    FlashLayout = -21, "the flash layout is invalid: use whole pages, a log above CORACLE_LOG_BYTES, a ring of at least one layout or two pages for a witness, and keep the sizes with which data was stored";
+    FlashLayout = -21, "the flash layout is invalid: use whole pages as large as the chip's sectors, a log above CORACLE_LOG_BYTES, a ring of at least one layout or two pages for a witness, and keep the sizes with which data was stored";
     FlashForeign = -22, "the flash belongs to another node or cluster, and was not changed";
     FlashDamaged = -23, "the node has stopped: the flash is damaged, and was not changed; if a majority is healthy, erase it to rejoin";
     FlashFull = -24, "the node has stopped: the flash's log is full";
@@ -186,7 +186,7 @@ impl From<Dropped> for Error {
 impl From<FlashError<DriverFailed>> for Error {
     fn from(error: FlashError<DriverFailed>) -> Self {
         match error {
-            FlashError::Layout(_) => Self::FlashLayout,
+            FlashError::Layout(_) | FlashError::SectorTooLarge(_) => Self::FlashLayout,
             FlashError::Foreign => Self::FlashForeign,
             FlashError::Damaged(_)
             | FlashError::NotErased(_)

@@ -37,6 +37,11 @@ pub enum FlashError<E> {
     /// The node has found that its data is an earlier copy, and the flash failed to discard it.
     /// [`erase`](crate::erase) the range before the node starts again.
     RolledBack,
+    /// Erasing the page at this address also erased another log, area or page: the chip's sectors
+    /// are larger than the driver's `ERASE_SIZE`. Blank flash is refused before anything is
+    /// acknowledged. Otherwise data was lost: correct the size, [`erase`](crate::erase) the range,
+    /// and let the node rejoin.
+    SectorTooLarge(u32),
 }
 
 /// The reason a layout is invalid.
@@ -113,6 +118,11 @@ impl<E: fmt::Debug> fmt::Display for FlashError<E> {
             Self::RolledBack => f.write_str(
                 "the flash holds an earlier copy of the node's data, and could not discard it: erase \
                  it before the node starts again",
+            ),
+            Self::SectorTooLarge(at) => write!(
+                f,
+                "erasing the page at {at:#x} also erased its neighbours. Set the page size to the \
+                 chip's largest sector, and erase the flash"
             ),
             Self::Full => f.write_str("the flash log is full; nothing was written"),
             Self::Dead => f.write_str("the flash failed earlier; nothing was written"),

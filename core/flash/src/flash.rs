@@ -11,7 +11,7 @@ use crate::error::{FlashError, LayoutError, StartError};
 use crate::format::{Identity, Kept, encode_piece};
 use crate::layout::Layout;
 use crate::log::{Log, Plan, entry_bytes};
-use crate::medium::{Result, Writer, bytes_of, confirm_damage, erase_pages, read};
+use crate::medium::{Result, Writer, bytes_of, confirm_damage, read};
 use crate::ring::Ring;
 use crate::wear::Wear;
 
@@ -210,7 +210,7 @@ impl<F: NorFlash> Flash<F> {
             return Ok(SaveOutcome::NoRoom);
         }
         self.staged = None;
-        erase_pages(&mut self.flash, from, self.log.ring.first.snapshot_bytes)?;
+        self.log.erase(&mut self.flash, from, self.log.ring.first.snapshot_bytes, None)?;
         let mut writer = Writer::new(from);
         writer.put(&mut self.flash, &encode_piece(0, length))?;
         let mut writing = AreaSink { flash: &mut self.flash, writer, left: length, error: None };
@@ -292,7 +292,7 @@ impl<F: NorFlash> Flash<F> {
         if area::piece_end::<F>(whole, last).max(area::piece_end::<F>(0, piece)) > limit - from {
             return Ok(None);
         }
-        erase_pages(&mut self.flash, from, self.log.ring.first.snapshot_bytes)?;
+        self.log.erase(&mut self.flash, from, self.log.ring.first.snapshot_bytes, None)?;
         self.staged = Some((name, from));
         Ok(Some(from))
     }

@@ -13,6 +13,9 @@
 //! `read` must then return an error instead of resetting the processor, which on some parts means
 //! catching a fault or an interrupt. Parts that erase to 0x00 are not supported.
 //!
+//! The driver's `ERASE_SIZE` must be the size of the largest sector in the range. A chip that erases
+//! more is refused with [`FlashError::SectorTooLarge`].
+//!
 //! # Layout
 //!
 //! A [`Layout`] defines two logs and two snapshot areas, each made of whole pages. Hard state and
@@ -170,6 +173,7 @@ mod layout;
 mod log;
 mod medium;
 mod notice;
+mod probe;
 mod record;
 mod ring;
 mod start;

@@ -23,9 +23,10 @@ use crate::format::{
 use crate::layout::{overhead, records_at};
 use crate::medium::{
     Mark, Result, Writer, bytes_of, each_block, erase_pages, is_blank, leave, mark_bytes, padded,
-    read, read_mark, write_mark,
+    read, read_mark, write_mark, zeros,
 };
 use crate::notice::{self, read_head, write_head};
+use crate::probe::check_sectors;
 use crate::ring::Ring;
 use crate::wear::Wear;
 
@@ -210,10 +211,44 @@ impl Log {
         for which in 0..self.ring.places {
             let is_other = which != left && Some(which) != self.current;
             if is_other && !self.header(flash, which).is_retired() {
-                erase_pages(flash, self.ring.log(which), self.ring.first.log_bytes)?;
+                self.erase(flash, self.ring.log(which), self.ring.first.log_bytes, None)?;
             }
         }
         Ok(())
+    }
+
+    /// Erases a log or an area, and checks that this log, its snapshot and the `next` snapshot have
+    /// survived. A ring that is in use cannot be probed, so this is its only guard.
+    pub(crate) fn erase<F: NorFlash>(
+        &self,
+        flash: &mut F,
+        at: u32,
+        length: u32,
+        next: Option<&Kept>,
+    ) -> Result<(), F> {
+        let before = self.live_zeros(flash, next);
+        let erased = erase_pages(flash, at, length);
+        match (before, &erased) {
+            (Ok(before), Ok(()) | Err(FlashError::NotErased(_)))
+                if self.live_zeros(flash, next)? < before =>
+            {
+                Err(FlashError::SectorTooLarge(at))
+            }
+            // A log with an unreadable mark cannot be compared, but must still be replaced.
+            _ => erased,
+        }
+    }
+
+    /// Counts the programmed bits of this log, its snapshot and the `next` snapshot.
+    fn live_zeros<F: NorFlash>(&self, flash: &mut F, next: Option<&Kept>) -> Result<u32, F> {
+        let Some(current) = self.current else { return Ok(0) };
+        let at = self.ring.log(current);
+        let mut sum = zeros(flash, at, self.end - at)?;
+        for kept in [self.kept.as_ref(), next].into_iter().flatten() {
+            let at = self.ring.area(kept.area);
+            sum = sum.saturating_add(zeros(flash, at, kept.end.saturating_sub(at))?);
+        }
+        Ok(sum)
     }
 
     pub(crate) const fn wear(&self) -> Wear {
@@ -598,12 +633,15 @@ impl Log {
             return Err(FlashError::Full);
         }
         let generation = self.generation + 1;
-        if self.current.is_none() && !self.has_notice {
-            notice::leave(flash, &self.ring.first, self.identity)?;
+        if self.current.is_none() {
+            if !self.has_notice {
+                notice::leave(flash, &self.ring.first, self.identity)?;
+            }
+            check_sectors(flash, &self.ring)?;
         }
         let log = self.current.map_or(0, |current| self.ring.after(current));
         let at = self.ring.log(log);
-        erase_pages(flash, at, self.ring.first.log_bytes)?;
+        self.erase(flash, at, self.ring.first.log_bytes, plan.kept.as_ref())?;
         let record_at = at + records_at::<F>();
         let checksum = RecordHead::sum(digest, length, parts, generation);
         let mut writer = Writer::new(record_at + mark_bytes::<F>());

@@ -73,17 +73,17 @@ pub(crate) fn each_block<F: NorFlash>(
 
 /// Whether an extent is readable and reads as erased. It may still have been partly written.
 pub(crate) fn is_blank<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> bool {
-    zeros(flash, at, length) == Some(0)
+    zeros(flash, at, length).is_ok_and(|zeros| zeros == 0)
 }
 
-/// Counts the programmed bits of an extent, or returns `None` if it is unreadable.
-fn zeros<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> Option<u32> {
+/// Counts the programmed bits of an extent.
+pub(crate) fn zeros<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> Result<u32, F> {
     let mut zeros = 0;
-    let all = each_block(flash, at, length, |_, block| {
+    each_block(flash, at, length, |_, block| {
         zeros += block.iter().map(|byte| byte.count_zeros()).sum::<u32>();
         Ok(())
-    });
-    all.is_ok().then_some(zeros)
+    })?;
+    Ok(zeros)
 }
 
 /// The observed state of a mark.
@@ -98,7 +98,7 @@ pub(crate) struct Mark {
 
 pub(crate) fn read_mark<F: NorFlash>(flash: &mut F, at: u32) -> Mark {
     let all = mark_bytes::<F>() * 8;
-    let zeros = zeros(flash, at, mark_bytes::<F>());
+    let zeros = zeros(flash, at, mark_bytes::<F>()).ok();
     Mark {
         is_set: zeros.is_none_or(|zeros| zeros > all / 2),
         is_whole: zeros.is_some_and(|zeros| zeros == 0 || zeros == all),
@@ -142,6 +142,17 @@ pub(crate) fn erase_pages<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> R
         from = to;
     }
     Ok(())
+}
+
+/// Erases a page, and accepts a few worn bits that stay programmed. They cannot form a mark or a
+/// head.
+pub(crate) fn erase_worn_page<F: NorFlash>(flash: &mut F, at: u32) -> Result<(), F> {
+    let page = bytes_of(F::ERASE_SIZE);
+    flash.erase(at, at.saturating_add(page)).map_err(FlashError::Driver)?;
+    match zeros(flash, at, page) {
+        Ok(0..=WORN_BITS) => Ok(()),
+        _ => Err(FlashError::NotErased(at)),
+    }
 }
 
 /// Voids a log or a page. If its void mark is no longer blank, it cannot be relied on, so this
@@ -226,6 +237,9 @@ impl Writer {
         Ok(())
     }
 }
+
+/// Half of the smallest mark.
+const WORN_BITS: u32 = 16;
 
 /// The largest single read or write, and a multiple of every word size.
 pub(crate) const BLOCK: usize = 256;

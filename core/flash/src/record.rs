@@ -24,6 +24,7 @@ use crate::medium::{
     read, read_mark, write_mark, write_short,
 };
 use crate::notice::write_head;
+use crate::probe::check_kept;
 use crate::wear::Wear;
 
 /// Stores the latest of a series of short records in two or more pages of NOR flash, with even
@@ -276,6 +277,10 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
         let length = bytes_of(F::ERASE_SIZE);
         let page = self.page_after(self.page);
         erase_pages(&mut self.flash, page, length)?;
+        // At the very first write, this page holds no record yet, so this probes without risk.
+        if self.generation > 0 {
+            check_kept(&mut self.flash, head_at::<F>(self.page), page)?;
+        }
         let next = match record {
             Some(record) => self.append(page + records_at::<F>(), record)?,
             None => page + length,

@@ -9,6 +9,7 @@ mod images;
 mod node;
 mod record;
 mod ring;
+mod sectors;
 mod start;
 mod witness;
 

@@ -41,6 +41,10 @@ struct Chip<Cut> {
     has_aged: bool,
     /// Whether a bit has flipped spontaneously, so that an erased word may not be blank.
     has_decayed: bool,
+    /// Ranges that are erased as a whole, although they have several pages.
+    sectors: Vec<Range<usize>>,
+    /// Worn bits, and the values at which they are stuck.
+    stuck: Vec<(usize, bool)>,
 }
 
 /// Faults of a chip that has power. Each counts down the operations of its kind.
@@ -93,6 +97,8 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> Nor<READ, WORD, PA
             ageing: Ageing::default(),
             has_aged: false,
             has_decayed: false,
+            sectors: Vec::new(),
+            stuck: Vec::new(),
         })))
     }
 
@@ -172,6 +178,16 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> Nor<READ, WORD, PA
         self.0.borrow_mut().bytes[bit / 8] ^= 1 << (bit % 8);
     }
 
+    /// From now on, erasing any of these pages erases all of them.
+    pub fn join(&self, pages: Range<usize>) {
+        self.0.borrow_mut().sectors.push(pages.start * PAGE..pages.end * PAGE);
+    }
+
+    /// From the next erase of its page on, this bit keeps this value.
+    pub fn wear_out(&self, bit: usize, value: bool) {
+        self.0.borrow_mut().stuck.push((bit, value));
+    }
+
     /// The word that holds this byte fails to read from now on.
     pub fn spoil(&self, at: usize) {
         self.0.borrow_mut().is_unreadable[at / WORD] = true;
@@ -206,6 +222,15 @@ impl<Cut> Chip<Cut> {
         }
         self.steps += 1;
         Ok(self.steps <= self.dies_at)
+    }
+
+    /// Restores the worn bits in these bytes that are stuck at `value`.
+    fn stick(&mut self, bytes: Range<usize>, value: bool) {
+        for (bit, _) in self.stuck.iter().filter(|it| it.1 == value && bytes.contains(&(it.0 / 8)))
+        {
+            let others = self.bytes[bit / 8] & !(1 << (bit % 8));
+            self.bytes[bit / 8] = others | u8::from(value) << (bit % 8);
+        }
     }
 
     fn byte(&mut self) -> u8 {
@@ -295,6 +320,8 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> NorFlash for Nor<R
         }
         let has_power = chip.step()?;
         chip.erases[from / PAGE] += 1;
+        let sector = chip.sectors.iter().find(|sector| sector.contains(&from));
+        let (from, to) = sector.map_or((from, to), |sector| (sector.start, sector.end));
         // Either all words share one fate, or each has its own.
         let (kind, is_alike) = (chip.chance.next_u64() % 6, !chip.has_ecc || chip.byte() < 128);
         for word in from / WORD..to / WORD {
@@ -312,6 +339,7 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> NorFlash for Nor<R
             };
             chip.is_written[word] = !has_power;
         }
+        chip.stick(from..to, false);
         if has_power { Ok(()) } else { Err(Fault::Dead) }
     }
 
@@ -349,6 +377,7 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> NorFlash for Nor<R
             // Whatever it reads as, it may be programmed in part.
             chip.is_written[at / WORD] = true;
         }
+        chip.stick(offset..offset + bytes.len(), true);
         if has_power { Ok(()) } else { Err(Fault::Dead) }
     }
 }

@@ -52,7 +52,7 @@ async fn main(spawner: Spawner) -> ! {
 
     let pins = embassy_stm32::init(clocks::config());
     // Allow for two page erases between feeds.
-    let mut watchdog = IndependentWatchdog::new(pins.IWDG1, 16_000_000);
+    let mut watchdog = IndependentWatchdog::new(pins.IWDG1, 24_000_000);
     watchdog.unleash();
     let mut seed = [0; 32];
     unwrap!(Rng::new(pins.RNG, Interrupts).async_fill_bytes(&mut seed).await);

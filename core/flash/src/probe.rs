@@ -1,0 +1,68 @@
+//! Detects a chip whose sectors are larger than its driver's pages.
+//!
+//! Such a driver erases the whole sector around a page, and so wipes a neighbouring log or area.
+//! Sectors are contiguous, so two neighbours are independent if a mark on one side of their
+//! boundary survives an erase on the other side.
+//!
+//! Only the first and the last copy of a ring are probed, because a watchdog limits the duration of
+//! a start. That covers even sectors, and those that grow or shrink along the ring.
+
+use embedded_storage::nor_flash::NorFlash;
+
+use crate::error::FlashError;
+use crate::medium::{Result, bytes_of, erase_worn_page, is_blank, mark_bytes, write_mark, zeros};
+use crate::ring::Ring;
+
+/// Checks that the logs and areas can be erased independently.
+///
+/// The ring must hold nothing but the notice, which makes it count as blank after a power loss. So
+/// the notice's page is never erased, and serves as a mark itself.
+pub(crate) fn check_sectors<F: NorFlash>(flash: &mut F, ring: &Ring) -> Result<(), F> {
+    let page = bytes_of(F::ERASE_SIZE);
+    let (notice, last) = (ring.area(0), ring.places - 2);
+    let mut erased = notice;
+    let first_copy = [notice, ring.area(1), ring.log(1)];
+    let last_copy = [ring.log(last + 1), ring.area(last), ring.area(last + 1)];
+    for boundary in first_copy.into_iter().chain(last_copy).take(boundaries(ring, page)) {
+        let below = boundary - page;
+        let (kept, other) = if boundary <= notice { (boundary, below) } else { (below, boundary) };
+        let mark = if kept == notice { notice } else { kept + page - mark_bytes::<F>() };
+        if kept != notice {
+            if kept != erased {
+                erase_worn_page(flash, kept)?;
+            }
+            // A word that no longer erases is a mark already.
+            if is_blank(flash, mark, mark_bytes::<F>()) {
+                write_mark(flash, mark)?;
+            }
+        }
+        erase_worn_page(flash, other)?;
+        erased = other;
+        check_kept(flash, mark, other)?;
+    }
+    Ok(())
+}
+
+/// The number of boundaries to probe.
+const fn boundaries(ring: &Ring, page: u32) -> usize {
+    let is_slow = page >= SLOW_PAGE_BYTES;
+    if is_slow && ring.first.snapshot_bytes == page {
+        // The two around the notice show that its page is a whole sector.
+        2
+    } else if is_slow || ring.places == 2 {
+        3
+    } else {
+        6
+    }
+}
+
+/// Checks that the written word at `at` has survived the erase of the page at `erased`.
+pub(crate) fn check_kept<F: NorFlash>(flash: &mut F, at: u32, erased: u32) -> Result<(), F> {
+    match zeros(flash, at, mark_bytes::<F>())? {
+        0 => Err(FlashError::SectorTooLarge(erased)),
+        _ => Ok(()),
+    }
+}
+
+/// Erasing a page of this size takes about a second.
+const SLOW_PAGE_BYTES: u32 = 64 << 10;
