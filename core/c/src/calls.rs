@@ -231,8 +231,8 @@ fn next(
         // SAFETY: as above.
         return Ok(Some(unsafe { Event::ended(&ended, node) }));
     }
-    if member.storage_mut().take_warning() {
-        return Ok(Some(Event::warning(ExtendedError::SnapshotRoom)));
+    if let Some(warning) = member.storage_mut().take_warning() {
+        return Ok(Some(Event::warning(warning)));
     }
     Ok(member.news().map(|_| Event::new(Kind::Changed)))
 }

@@ -77,7 +77,7 @@ errors! {
     Setup = -16, "these options contradict each other";
     Shrunk = -17, "the log or the datagrams are smaller than when the node joined: restore the earlier sizes";
     Stored = -18, "the stored state is inconsistent";
-    FlashFailed = -20, "the node has stopped: a flash callback failed, or a write did not read back; start it again";
+    FlashFailed = -20, "the node has stopped: a flash callback failed, or a write or erase did not read back; start it again, and if that recurs, replace the flash";
     FlashLayout = -21, "the flash layout is invalid: use whole pages as large as the chip's sectors, a log above CORACLE_LOG_BYTES, a ring of at least one layout or two pages for a witness, and keep the sizes with which data was stored";
     FlashForeign = -22, "the flash belongs to another node or cluster, and was not changed";
     FlashDamaged = -23, "the node has stopped: the flash is damaged, and was not changed; if a majority is healthy, erase it to rejoin";
@@ -96,6 +96,7 @@ errors! {
     TooFewSessions = -52, "the node has stopped: other members have a larger CORACLE_SESSIONS";
     Fault = -53, "the node has stopped: an internal invariant was violated";
     @extended
+    FlashWorn = -25, "a part of the flash is worn out and was skipped; nothing was lost, but replace the board soon";
     SnapshotRoom = -47, "the state does not fit the snapshot area, or the snapshot callback failed: waiting does not help, enlarge the area";
     Keys = -60, "the keys are invalid: give one to three different ones, and member keys to a node or witness";
     Servers = -61, "the servers are invalid: give 1 to CORACLE_MEMBERS different addresses of up to CORACLE_ADDRESS_BYTES";
@@ -188,10 +189,9 @@ impl From<FlashError<DriverFailed>> for Error {
         match error {
             FlashError::Layout(_) | FlashError::SectorTooLarge(_) => Self::FlashLayout,
             FlashError::Foreign => Self::FlashForeign,
-            FlashError::Damaged(_)
-            | FlashError::NotErased(_)
-            | FlashError::NoSnapshot
-            | FlashError::RolledBack => Self::FlashDamaged,
+            FlashError::Damaged(_) | FlashError::NoSnapshot | FlashError::RolledBack => {
+                Self::FlashDamaged
+            }
             FlashError::Full => Self::FlashFull,
             _ => Self::FlashFailed,
         }

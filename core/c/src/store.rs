@@ -6,7 +6,7 @@ use coracle::{
 };
 use coracle_flash::{Flash, FlashError, Wear};
 
-use crate::errors::DriverFailed;
+use crate::errors::{DriverFailed, ExtendedError};
 use crate::field::Field;
 use crate::flash::Driver;
 
@@ -16,6 +16,7 @@ pub(crate) struct Store {
     fit: Fit,
     /// Whether it has space for snapshots at all. Without, a refused one is normal.
     has_areas: bool,
+    has_reported_wear: bool,
 }
 
 enum Medium {
@@ -49,13 +50,18 @@ impl Store {
         let half = areas.len() / 2;
         let (kept, staged) = areas.split_at_mut_checked(half).unwrap_or_default();
         let medium = Medium::Memory(VolatileSnapshots::new(kept, staged));
-        Self { medium, fit: Fit::Fits, has_areas: half > 0 }
+        Self { medium, fit: Fit::Fits, has_areas: half > 0, has_reported_wear: false }
     }
 
     pub(crate) fn in_flash(flash: Field<Flash<Driver>>) -> Self {
         // SAFETY: it is the same field.
         let flash = unsafe { Field::<dyn Durable>::new(flash.into_raw()) };
-        Self { medium: Medium::Flash(flash), fit: Fit::Fits, has_areas: true }
+        Self {
+            medium: Medium::Flash(flash),
+            fit: Fit::Fits,
+            has_areas: true,
+            has_reported_wear: false,
+        }
     }
 
     pub(crate) fn wear(&self) -> Option<Wear> {
@@ -68,13 +74,19 @@ impl Store {
         self.fit != Fit::Fits && self.is_durable()
     }
 
-    /// Returns true once after snapshots have ceased to fit.
-    pub(crate) fn take_warning(&mut self) -> bool {
-        let is_due = self.fit == Fit::Unreported;
-        if is_due {
+    /// Warns once after snapshots have ceased to fit, and once after worn flash was skipped.
+    pub(crate) fn take_warning(&mut self) -> Option<ExtendedError> {
+        if self.fit == Fit::Unreported {
             self.fit = Fit::Reported;
+            return Some(ExtendedError::SnapshotRoom);
         }
-        is_due
+        let is_due = !self.has_reported_wear && self.failures() > 0;
+        self.has_reported_wear |= is_due;
+        is_due.then_some(ExtendedError::FlashWorn)
+    }
+
+    fn failures(&self) -> u32 {
+        self.wear().map_or(0, |wear| wear.failures())
     }
 
     fn on_no_room(&mut self) {
@@ -133,8 +145,10 @@ impl Storage for Store {
     }
 
     fn stage(&mut self, name: SnapshotName, offset: u64, bytes: &[u8]) -> Result<Staging, Failure> {
+        let failures = self.failures();
         let staging = either!(self, medium => medium.stage(name, offset, bytes))?;
-        if staging == Staging::NoRoom {
+        // A worn area refuses a snapshot too, but the next attempt goes to another.
+        if staging == Staging::NoRoom && self.failures() == failures {
             self.on_no_room();
         }
         Ok(staging)

@@ -9,8 +9,8 @@ use coracle::{
     rand_core::{Rng, SeedableRng},
 };
 use coracle_board::{Remedy, Silence};
-use coracle_flash::{Flash, Ring};
-use defmt::{Format, info, panic, unwrap};
+use coracle_flash::{Flash, Ring, Wear};
+use defmt::{Format, info, panic, unwrap, warn};
 use embassy_futures::select::{Either3, select3};
 use embassy_net::Stack;
 use embassy_sync::{blocking_mutex::raw::CriticalSectionRawMutex, signal::Signal};
@@ -101,7 +101,7 @@ pub async fn run<F: NorFlash<Error: Format>>(
     let mut caller: Caller<Parts<F>, _, 64> = unwrap!(caller.ok());
     let (mut wish, mut asked, mut shown) = (None, None, None);
     let mut silence = Silence::new(milliseconds(), Ticks(settings::HEARTBEAT.as_millis() * 6));
-    let mut erases = None;
+    let mut wear = None;
     loop {
         feed();
         match silence.poll(milliseconds()) {
@@ -135,7 +135,7 @@ pub async fn run<F: NorFlash<Error: Format>>(
             None => {}
         }
         show(member, &mut shown);
-        show_wear(member, rated_erases, &mut erases);
+        show_wear(member, rated_erases, &mut wear);
         let due = caller
             .next_timeout(member)
             .map_or(LONGEST_WAIT, |due| Duration::from_micros(due.0).min(LONGEST_WAIT));
@@ -201,9 +201,13 @@ fn show<F: NorFlash>(member: &Member<F>, shown: &mut Option<(Lamp, Option<NodeId
 }
 
 /// Logs the wear of the flash when it grows.
-fn show_wear<F: NorFlash>(member: &Member<F>, rated_erases: u32, shown: &mut Option<u64>) {
+fn show_wear<F: NorFlash>(member: &Member<F>, rated_erases: u32, shown: &mut Option<Wear>) {
     let wear = member.storage().wear();
-    if shown.replace(wear.erases()) != Some(wear.erases()) {
+    let before = shown.replace(wear);
+    if wear.failures() > before.map_or(0, |before| before.failures()) {
+        warn!("a part of the flash is worn out and was skipped: replace the board soon");
+    }
+    if before.map(|before| before.erases()) != Some(wear.erases()) {
         let days = wear.life(rated_erases, Instant::now().as_secs()).map(|life| life / 86_400);
         info!("{=u64} of {=u32} erases are used; days left: {}", wear.erases(), rated_erases, days);
     }

@@ -18,7 +18,8 @@ pub enum FlashError<E> {
     /// The layout is invalid; nothing was read or written.
     Layout(LayoutError),
     /// The page at this address does not read as 0xff after an erase; nothing was stored. The chip
-    /// is write-protected or worn out, or it erases to 0x00, which is not supported.
+    /// is write-protected or worn out, or it erases to 0x00, which is not supported. A
+    /// [`Ring`](crate::Ring) reports this only if it cannot skip the place.
     NotErased(u32),
     /// The flash belongs to another node or cluster; nothing was written.
     Foreign,

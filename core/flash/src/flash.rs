@@ -11,7 +11,7 @@ use crate::error::{FlashError, LayoutError, StartError};
 use crate::format::{Identity, Kept, encode_piece};
 use crate::layout::Layout;
 use crate::log::{Log, Plan, entry_bytes};
-use crate::medium::{Result, Writer, bytes_of, confirm_damage, read};
+use crate::medium::{Result, Writer, bytes_of, confirm_damage, is_worn, read};
 use crate::ring::Ring;
 use crate::wear::Wear;
 
@@ -22,6 +22,8 @@ pub struct Flash<F: NorFlash> {
     log: Log,
     /// The snapshot being received, and the end address of its pieces.
     staged: Option<(SnapshotName, u32)>,
+    /// The free area, if the one after the stored snapshot's was skipped.
+    other_area: Option<u32>,
     /// A write or erase failed, so words that seem blank may not be.
     is_dead: bool,
 }
@@ -78,7 +80,9 @@ impl<F: NorFlash> Flash<F> {
             Err(FlashError::Damaged(_)) if Log::is_misplaced(&mut flash, &ring, identity) => {
                 Err(FlashError::Layout(LayoutError::Changed))
             }
-            opened => Ok(Self { log: opened?, flash, staged: None, is_dead: false }),
+            opened => {
+                Ok(Self { log: opened?, flash, staged: None, other_area: None, is_dead: false })
+            }
         }
     }
 
@@ -157,7 +161,7 @@ impl<F: NorFlash> Flash<F> {
     /// Earlier acknowledged data is intact after any [`FlashError`], but this write must not be
     /// acknowledged.
     pub fn write(&mut self, write: &Write<'_>) -> Result<(), F> {
-        self.unless_dead(|this| this.log.write(&mut this.flash, write))
+        self.unless_dead(|this| this.log.persist(&mut this.flash, write))
     }
 
     /// Replaces the stored snapshot and all entries with the staged snapshot, like
@@ -209,8 +213,28 @@ impl<F: NorFlash> Flash<F> {
         {
             return Ok(SaveOutcome::NoRoom);
         }
-        self.staged = None;
-        self.log.erase(&mut self.flash, from, self.log.ring.first.snapshot_bytes, None)?;
+        loop {
+            let from = self.erase_free_area()?;
+            match self.write_area(from, length, contents) {
+                Ok(written) if written == Some(summary) => {
+                    let end = area::piece_end::<F>(from, length);
+                    self.keep(snapshot, (summary.length, summary.checksum, end), false)?;
+                    return Ok(SaveOutcome::Kept(summary));
+                }
+                Ok(_) => return Ok(SaveOutcome::NoRoom),
+                Err(error) => self.skip_area(error)?,
+            }
+        }
+    }
+
+    /// Writes a snapshot as one piece. Returns `None` if the contents fail or exceed `length`.
+    #[inline(never)]
+    fn write_area(
+        &mut self,
+        from: u32,
+        length: u32,
+        contents: Contents<'_>,
+    ) -> Result<Option<Summary>, F> {
         let mut writer = Writer::new(from);
         writer.put(&mut self.flash, &encode_piece(0, length))?;
         let mut writing = AreaSink { flash: &mut self.flash, writer, left: length, error: None };
@@ -219,12 +243,8 @@ impl<F: NorFlash> Flash<F> {
         if let Some(error) = error {
             return Err(error);
         }
-        if written != Ok(summary) {
-            return Ok(SaveOutcome::NoRoom);
-        }
         writer.finish(&mut self.flash)?;
-        self.keep(snapshot, extent, false)?;
-        Ok(SaveOutcome::Kept(summary))
+        Ok(written.ok())
     }
 
     fn stage_piece(&mut self, name: SnapshotName, offset: u64, bytes: &[u8]) -> Result<Staging, F> {
@@ -241,15 +261,47 @@ impl<F: NorFlash> Flash<F> {
             self.staged = None;
             return Ok(Staging::NoRoom);
         };
-        let end = area::put_piece(&mut self.flash, at, place, bytes)?;
-        self.staged = Some((name, end));
-        Ok(Staging::Kept)
+        match area::put_piece(&mut self.flash, at, place, bytes) {
+            Ok(end) => {
+                self.staged = Some((name, end));
+                Ok(Staging::Kept)
+            }
+            // The earlier pieces are given up too, so the leader must start again.
+            Err(error) => self.skip_area(error).map(|()| Staging::NoRoom),
+        }
     }
 
     /// The area for the next snapshot. The first snapshot goes to area 1, because a first start
     /// leaves its notice in area 0.
     fn free_area(&self) -> u32 {
+        if let Some(area) = self.other_area {
+            return area;
+        }
         self.log.kept.map_or(1, |kept| self.log.ring.after(kept.area))
+    }
+
+    /// Accepts the failure of the free area if it is worn and there is another. Only a log's record
+    /// names an area, so a skipped one is never read.
+    fn skip_area(&mut self, error: FlashError<F::Error>) -> Result<(), F> {
+        let next = self.log.ring.after(self.free_area());
+        if !is_worn(&error) || next == self.log.kept.map_or(0, |kept| kept.area) {
+            return Err(error);
+        }
+        (self.staged, self.other_area) = (None, Some(next));
+        self.log.count_failure();
+        Ok(())
+    }
+
+    /// Erases the first free area that works, and returns its address.
+    fn erase_free_area(&mut self) -> Result<u32, F> {
+        self.staged = None;
+        loop {
+            let from = self.log.ring.area(self.free_area());
+            match self.log.erase(&mut self.flash, from, self.log.ring.first.snapshot_bytes, None) {
+                Ok(()) => return Ok(from),
+                Err(error) => self.skip_area(error)?,
+            }
+        }
     }
 
     /// Switches to a new log that starts with the snapshot in the free area.
@@ -262,7 +314,9 @@ impl<F: NorFlash> Flash<F> {
         let kept = self.kept_of(snapshot, (length, checksum, end));
         let members = Some(snapshot.members.bytes());
         let plan = Plan { kept: Some(kept), members, is_empty, ..self.log.plan() };
-        self.log.begin(&mut self.flash, &plan)
+        self.log.begin(&mut self.flash, &plan)?;
+        self.other_area = None;
+        Ok(())
     }
 
     fn kept_of(&self, snapshot: &Snapshot<'_>, extent: (u64, u32, u32)) -> Kept {
@@ -292,7 +346,7 @@ impl<F: NorFlash> Flash<F> {
         if area::piece_end::<F>(whole, last).max(area::piece_end::<F>(0, piece)) > limit - from {
             return Ok(None);
         }
-        self.log.erase(&mut self.flash, from, self.log.ring.first.snapshot_bytes, None)?;
+        let from = self.erase_free_area()?;
         self.staged = Some((name, from));
         Ok(Some(from))
     }
@@ -356,7 +410,7 @@ impl<F: NorFlash> Storage for Flash<F> {
     /// Switches to an empty log.
     fn abandon(&mut self) -> Result<(), F> {
         let plan = Plan { hard: None, kept: None, is_empty: true, ..self.log.plan() };
-        self.staged = None;
+        (self.staged, self.other_area) = (None, None);
         self.unless_dead(|this| this.log.begin(&mut this.flash, &plan))
             .or(Err(FlashError::RolledBack))
     }

@@ -38,7 +38,8 @@
 //! after each start also erases a log, so every two starts erase each page once.
 //!
 //! A [`Ring`] repeats the layout over a larger range, and divides that wear by the number of copies.
-//! [`Flash::wear`] reports the erases so far, and the life that is left.
+//! [`Flash::wear`] reports the erases so far, and the life that is left. A ring skips a log or an
+//! area that no longer erases or writes, and [`Wear::failures`] counts that.
 //!
 //! Erases and writes block the node's calls. A leader is replaced if erasing one log and one area
 //! takes longer than the election timeout.

@@ -8,6 +8,10 @@
 //! The log with the newest head is current, whatever its mark says: a head is written after the
 //! record, and a log is erased only while another one is current.
 //!
+//! A log that fails to erase or to write is skipped, but only if it is retired: it has no head, or a
+//! whole void mark. Each attempt uses a generation of its own, so the log that succeeds is newer
+//! than any head that a failed attempt has left.
+//!
 //! A word whose write was interrupted by power loss may read as blank, yet must not be written
 //! again, and nothing in the flash reveals it. So the first write after opening always switches to
 //! the next log, erasing it first.
@@ -22,8 +26,8 @@ use crate::format::{
 };
 use crate::layout::{overhead, records_at};
 use crate::medium::{
-    Mark, Result, Writer, bytes_of, each_block, erase_pages, is_blank, leave, mark_bytes, padded,
-    read, read_mark, write_mark, zeros,
+    Mark, Result, Writer, bytes_of, each_block, erase_pages, is_blank, is_worn, mark_bytes, padded,
+    read, read_mark, write_mark, write_worn_mark, zeros,
 };
 use crate::notice::{self, read_head, write_head};
 use crate::probe::check_sectors;
@@ -56,6 +60,8 @@ pub(crate) struct Log {
     live: u32,
     /// Whether a record replaces entries of an earlier one.
     has_replaced: bool,
+    /// How often a worn log or area was skipped since the flash was opened.
+    pub failures: u32,
 }
 
 /// The addresses of a record's parts.
@@ -95,6 +101,8 @@ pub(crate) struct Plan<'p> {
 struct LogHeader {
     generation: Option<(u64, Identity)>,
     is_readable: bool,
+    /// Whether the head is invalid, but more than a few worn bits.
+    is_torn: bool,
     mark: Mark,
     void: Mark,
 }
@@ -104,6 +112,12 @@ impl LogHeader {
     /// the current one is damaged.
     const fn is_retired(&self) -> bool {
         self.generation.is_none() && self.is_readable || self.void.is_set && self.void.is_whole
+    }
+
+    /// Whether it can be left as it is. A torn head may become valid, and after a skip it is newer
+    /// than that of the skipped log, which may work next time.
+    const fn is_settled(&self) -> bool {
+        self.is_retired() && (!self.is_torn || self.void.is_set)
     }
 
     /// Whether it may hold acknowledged data. A log is voided only after the next is complete, so
@@ -120,8 +134,8 @@ struct Survey {
     newest: Option<(u32, LogHeader)>,
     /// The first log that is in use.
     in_use: Option<u32>,
-    /// The number of logs that are not retired.
-    unretired: u32,
+    /// The number of logs that are not settled.
+    unsettled: u32,
     /// Whether a marked log has no head.
     has_lost: bool,
     has_first_head: bool,
@@ -149,6 +163,7 @@ impl Log {
             last: Index::ZERO,
             live: 0,
             has_replaced: false,
+            failures: 0,
         };
         let survey = log.survey(flash);
         let Some((current, here @ LogHeader { generation: Some((generation, found)), .. })) =
@@ -178,7 +193,7 @@ impl Log {
         // Rewrite the log if a significant mark may read differently next time, or if another log
         // could pass for the newest.
         let is_marked = here.mark.is_set && here.mark.is_whole && here.void.is_whole;
-        if !(are_marks_whole && is_marked && survey.unretired == 1) {
+        if !(are_marks_whole && is_marked && survey.unsettled == 1) {
             let plan = log.plan();
             log.begin(flash, &plan)?;
             log.retire_others(flash, current)?;
@@ -198,7 +213,7 @@ impl Log {
                 (newest, survey.newest) = (generation, Some((which, header)));
             }
             survey.in_use = survey.in_use.or(header.is_in_use().then_some(which));
-            survey.unretired += u32::from(!header.is_retired());
+            survey.unsettled += u32::from(!header.is_settled());
             survey.has_lost |= header.mark.is_set && generation.is_none();
             survey.has_first_head |= which == 0 && generation.is_some();
         }
@@ -207,14 +222,50 @@ impl Log {
 
     /// Erases the logs that could pass for the newest, after a switch away from `left`. Their void
     /// marks may be torn, and so cannot be written.
-    fn retire_others<F: NorFlash>(&self, flash: &mut F, left: u32) -> Result<(), F> {
+    fn retire_others<F: NorFlash>(&mut self, flash: &mut F, left: u32) -> Result<(), F> {
         for which in 0..self.ring.places {
             let is_other = which != left && Some(which) != self.current;
-            if is_other && !self.header(flash, which).is_retired() {
-                self.erase(flash, self.ring.log(which), self.ring.first.log_bytes, None)?;
+            if is_other && !self.header(flash, which).is_settled() {
+                self.retire_by_erase(flash, which)?;
             }
         }
         Ok(())
+    }
+
+    /// Voids the log that was left. If its void mark is not blank or does not take, it cannot be
+    /// relied on, so this erases instead.
+    fn retire<F: NorFlash>(&mut self, flash: &mut F, left: u32) -> Result<(), F> {
+        let void_at = self.ring.log(left) + mark_bytes::<F>();
+        if is_blank(flash, void_at, mark_bytes::<F>()) {
+            match write_mark(flash, void_at) {
+                Err(FlashError::NotWritten(_)) => self.count_failure(),
+                written => return written,
+            }
+        }
+        self.retire_by_erase(flash, left)
+    }
+
+    fn retire_by_erase<F: NorFlash>(&mut self, flash: &mut F, which: u32) -> Result<(), F> {
+        let erased = self.erase(flash, self.ring.log(which), self.ring.first.log_bytes, None);
+        erased.or_else(|error| self.skip(flash, which, error))
+    }
+
+    /// Accepts the failure of a log if it is worn, and can never pass for the current one.
+    fn skip<F: NorFlash>(
+        &mut self,
+        flash: &mut F,
+        which: u32,
+        error: FlashError<F::Error>,
+    ) -> Result<(), F> {
+        if !is_worn(&error) || !self.header(flash, which).is_retired() {
+            return Err(error);
+        }
+        self.count_failure();
+        Ok(())
+    }
+
+    pub(crate) const fn count_failure(&mut self) {
+        self.failures = self.failures.saturating_add(1);
     }
 
     /// Erases a log or an area, and checks that this log, its snapshot and the `next` snapshot have
@@ -252,7 +303,7 @@ impl Log {
     }
 
     pub(crate) const fn wear(&self) -> Wear {
-        Wear::new(self.ring.places, self.opened_at, self.generation)
+        Wear::new(self.ring.places, self.opened_at, self.generation).with_failures(self.failures)
     }
 
     /// Checks that nothing was ever acknowledged, given that no log has a head.
@@ -295,7 +346,10 @@ impl Log {
         let void = read_mark(flash, at + mark_bytes::<F>());
         let mut head = [0; HEAD_BYTES];
         let is_readable = read(flash, at + mark_bytes::<F>() * 2, &mut head).is_ok();
-        LogHeader { generation: format::decode_head(head), is_readable, mark, void }
+        let generation = format::decode_head(head);
+        let written = head.iter().filter(|byte| **byte != 0xff).count();
+        let is_torn = generation.is_none() && written > HEAD_BYTES / 2;
+        LogHeader { generation, is_readable, is_torn, mark, void }
     }
 
     fn base(&self) -> Index {
@@ -552,8 +606,27 @@ impl Log {
         Plan { hard: self.hard, kept: self.kept, members: None, is_empty: false, write: None }
     }
 
-    /// Makes a write durable.
-    pub(crate) fn write<F: NorFlash>(&mut self, flash: &mut F, write: &Write<'_>) -> Result<(), F> {
+    /// Makes a write durable, in the next log if this one is worn.
+    pub(crate) fn persist<F: NorFlash>(
+        &mut self,
+        flash: &mut F,
+        write: &Write<'_>,
+    ) -> Result<(), F> {
+        match self.write(flash, write) {
+            // What it has left is no worse than a torn record.
+            Err(FlashError::NotWritten(at))
+                if self.is_fresh && (self.end..self.limit()).contains(&at) =>
+            {
+                self.count_failure();
+                self.is_fresh = false;
+                self.write(flash, write)
+            }
+            written => written,
+        }
+    }
+
+    /// Appends a record, or switches to the next log if this one cannot take it.
+    fn write<F: NorFlash>(&mut self, flash: &mut F, write: &Write<'_>) -> Result<(), F> {
         if !write.has_entries() && write.hard.is_none() {
             return Ok(());
         }
@@ -617,7 +690,7 @@ impl Log {
         needed <= self.ring.first.log_bytes
     }
 
-    /// Writes the plan to the next log, and voids this one.
+    /// Writes the plan to the next log that works, and voids this one.
     pub(crate) fn begin<F: NorFlash>(&mut self, flash: &mut F, plan: &Plan<'_>) -> Result<(), F> {
         let (mut length, mut digest) = (0_u32, CRC.digest());
         let parts = self.compose(flash, plan, |_, bytes| {
@@ -632,21 +705,46 @@ impl Log {
         if !self.fits::<F>(length) {
             return Err(FlashError::Full);
         }
-        let generation = self.generation + 1;
         if self.current.is_none() {
             if !self.has_notice {
                 notice::leave(flash, &self.ring.first, self.identity)?;
             }
             check_sectors(flash, &self.ring)?;
         }
-        let log = self.current.map_or(0, |current| self.ring.after(current));
+        let left = self.current;
+        let mut log = left.map_or(0, |current| self.ring.after(current));
+        let mut generation = self.generation + 1;
+        loop {
+            let checksum = RecordHead::sum(digest.clone(), length, parts, generation);
+            let head = RecordHead { checksum, length, parts };
+            let Err(error) = self.move_to(flash, (log, generation), head, plan) else { break };
+            let next = self.ring.after(log);
+            if next == left.unwrap_or(0) {
+                return Err(error);
+            }
+            self.skip(flash, log, error)?;
+            (log, generation) = (next, generation + 1);
+        }
+        match left {
+            Some(left) => self.retire(flash, left),
+            None => notice::withdraw(flash, &self.ring.first),
+        }
+    }
+
+    /// Writes the plan to a log, which becomes the current one unless this fails.
+    fn move_to<F: NorFlash>(
+        &mut self,
+        flash: &mut F,
+        (log, generation): (u32, u64),
+        head: RecordHead,
+        plan: &Plan<'_>,
+    ) -> Result<(), F> {
         let at = self.ring.log(log);
         self.erase(flash, at, self.ring.first.log_bytes, plan.kept.as_ref())?;
         let record_at = at + records_at::<F>();
-        let checksum = RecordHead::sum(digest, length, parts, generation);
         let mut writer = Writer::new(record_at + mark_bytes::<F>());
-        writer.put(flash, &RecordHead { checksum, length, parts }.encode())?;
-        let mut left = length;
+        writer.put(flash, &head.encode())?;
+        let mut left = head.length;
         self.compose(flash, plan, |flash, bytes| {
             left = left.checked_sub(bytes_of(bytes.len())).ok_or(FlashError::Damaged(self.end))?;
             writer.put(flash, bytes)
@@ -666,11 +764,8 @@ impl Log {
         new.follow(flash, record_at, &record)?;
         write_mark(flash, record_at)?;
         write_head(flash, at + mark_bytes::<F>() * 2, (generation, self.identity))?;
-        write_mark(flash, at)?;
-        match self.current {
-            Some(current) => leave(flash, self.ring.log(current), self.ring.first.log_bytes)?,
-            None => notice::withdraw(flash, &self.ring.first)?,
-        }
+        // The head has made it current, so it is too late to skip it.
+        write_worn_mark(flash, at)?;
         *self = Self { hard: plan.hard, kept: plan.kept, live: record.run_bytes, ..new };
         Ok(())
     }

@@ -112,6 +112,23 @@ pub(crate) fn write_mark<F: NorFlash>(flash: &mut F, at: u32) -> Result<(), F> {
     program(flash, at, zeros.get(..length).unwrap_or_default())
 }
 
+/// Writes a mark, and accepts worn bits if it reads as set nevertheless.
+pub(crate) fn write_worn_mark<F: NorFlash>(flash: &mut F, at: u32) -> Result<(), F> {
+    match write_mark(flash, at) {
+        Err(FlashError::NotWritten(_))
+            if matches!(read_mark(flash, at), Mark { is_set: true, is_readable: true, .. }) =>
+        {
+            Ok(())
+        }
+        written => written,
+    }
+}
+
+/// Whether an error means that one place is worn, so that another may work.
+pub(crate) const fn is_worn<E>(error: &FlashError<E>) -> bool {
+    matches!(error, FlashError::NotErased(_) | FlashError::NotWritten(_))
+}
+
 /// Writes whole words, and reads them back. A protected or worn chip may report success for nothing.
 #[inline(never)]
 fn program<F: NorFlash>(flash: &mut F, at: u32, bytes: &[u8]) -> Result<(), F> {
@@ -155,7 +172,7 @@ pub(crate) fn erase_worn_page<F: NorFlash>(flash: &mut F, at: u32) -> Result<(),
     }
 }
 
-/// Voids a log or a page. If its void mark is no longer blank, it cannot be relied on, so this
+/// Voids a page. If its void mark is no longer blank, it cannot be relied on, so this
 /// erases instead.
 pub(crate) fn leave<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> Result<(), F> {
     let void_at = at + mark_bytes::<F>();

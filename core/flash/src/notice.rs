@@ -6,9 +6,10 @@
 
 use embedded_storage::nor_flash::NorFlash;
 
+use crate::error::FlashError;
 use crate::format::{self, HEAD_BYTES, Identity};
 use crate::layout::Layout;
-use crate::medium::{Result, bytes_of, erase_pages, read, write_short};
+use crate::medium::{Result, bytes_of, erase_worn_page, is_blank, padded, read, write_short};
 
 pub(crate) fn is_there<F: NorFlash>(flash: &mut F, layout: &Layout) -> bool {
     read_head(flash, layout.area(0)).is_some_and(|(generation, _)| generation == 0)
@@ -24,13 +25,16 @@ pub(crate) fn leave<F: NorFlash>(
         return Ok(());
     }
     let at = layout.area(0);
-    erase_pages(flash, at, bytes_of(F::ERASE_SIZE))?;
+    erase_worn_page(flash, at)?;
+    if !is_blank(flash, at, padded::<F>(bytes_of(HEAD_BYTES))) {
+        return Err(FlashError::NotErased(at));
+    }
     write_head(flash, at, (0, identity))
 }
 
 /// Erases the notice, which must be there.
 pub(crate) fn withdraw<F: NorFlash>(flash: &mut F, layout: &Layout) -> Result<(), F> {
-    erase_pages(flash, layout.area(0), bytes_of(F::ERASE_SIZE))
+    erase_worn_page(flash, layout.area(0))
 }
 
 /// Returns a head's generation and owner, if it is valid.

@@ -10,7 +10,9 @@
 use embedded_storage::nor_flash::NorFlash;
 
 use crate::error::FlashError;
-use crate::medium::{Result, bytes_of, erase_worn_page, is_blank, mark_bytes, write_mark, zeros};
+use crate::medium::{
+    Result, bytes_of, erase_worn_page, is_blank, mark_bytes, write_worn_mark, zeros,
+};
 use crate::ring::Ring;
 
 /// Checks that the logs and areas can be erased independently.
@@ -33,7 +35,7 @@ pub(crate) fn check_sectors<F: NorFlash>(flash: &mut F, ring: &Ring) -> Result<(
             }
             // A word that no longer erases is a mark already.
             if is_blank(flash, mark, mark_bytes::<F>()) {
-                write_mark(flash, mark)?;
+                write_worn_mark(flash, mark)?;
             }
         }
         erase_worn_page(flash, other)?;

@@ -4,7 +4,7 @@ use embedded_storage::nor_flash::NorFlash;
 
 use crate::error::{FlashError, LayoutError};
 use crate::layout::{Layout, check_range};
-use crate::medium::erase_pages;
+use crate::medium::{bytes_of, erase_worn_page};
 
 /// Consecutive copies of a [`Layout`], whose logs and areas are used in turn.
 ///
@@ -53,12 +53,15 @@ impl Ring {
     }
 
     /// Erases the ring, so that its node starts blank. Call it again if power is lost meanwhile.
+    /// A few worn bits that stay programmed are accepted, since the node skips their places.
     ///
     /// # Errors
     /// If the layout is invalid, or the driver fails.
     pub fn erase<F: NorFlash>(&self, flash: &mut F) -> Result<(), FlashError<F::Error>> {
         self.check(flash).map_err(FlashError::Layout)?;
-        erase_pages(flash, self.first.offset, self.bytes())
+        let page = bytes_of(F::ERASE_SIZE);
+        (0..self.bytes() / page)
+            .try_for_each(|number| erase_worn_page(flash, self.first.offset + number * page))
     }
 
     pub(crate) const fn log(&self, log: u32) -> u32 {

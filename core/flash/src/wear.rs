@@ -13,11 +13,23 @@ pub struct Wear {
     /// How often one was begun: ever, and before the flash was opened.
     turns: u64,
     earlier_turns: u64,
+    failures: u32,
 }
 
 impl Wear {
     pub(crate) const fn new(places: u32, earlier_turns: u64, turns: u64) -> Self {
-        Self { places, turns, earlier_turns }
+        Self { places, turns, earlier_turns, failures: 0 }
+    }
+
+    pub(crate) const fn with_failures(self, failures: u32) -> Self {
+        Self { failures, ..self }
+    }
+
+    /// How often a member has skipped a worn log or area since the flash was opened. No data was
+    /// lost, but the chip is near the end of its life: warn if this is not zero.
+    #[must_use]
+    pub const fn failures(&self) -> u32 {
+        self.failures
     }
 
     /// How often the most worn page was erased.

@@ -115,6 +115,27 @@ fn a_follower_that_cannot_store_the_leaders_snapshot_warns_once() {
     assert_eq!(run(&programs, 5000), [(3, ExtendedError::SnapshotRoom.code())]);
 }
 
+#[test]
+#[cfg_attr(miri, ignore = "it takes minutes there")]
+fn a_worn_log_is_skipped_with_one_warning_in_each_start() {
+    let mut flash = Flash::of(64 << 10);
+    flash.worn_at = Some((32 << 10) + 5000);
+    let driver = flash.driver();
+    for start in 1..=2 {
+        let (program, mut warnings) = (Program::new(), Vec::new());
+        assert_eq!(start_with_ring(&program, &driver, 64 << 10), 0);
+        program.commit(0);
+        for _ in 0..500 {
+            assert_eq!(propose(&program, &1_u64.to_ne_bytes()), 0);
+            let events = program.drain().unwrap();
+            warnings
+                .extend(events.iter().filter(|it| it.kind == Event::WARNING).map(|it| it.error));
+        }
+        assert_eq!(warnings, [ExtendedError::FlashWorn.code()]);
+        assert_eq!(program.machine().sum, start * 500);
+    }
+}
+
 /// The table in docs/embed/boards.md, for one command of 8 bytes a second.
 #[test]
 #[cfg_attr(miri, ignore = "it takes hours there")]

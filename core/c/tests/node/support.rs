@@ -232,6 +232,8 @@ pub struct Flash {
     /// How often each page was erased.
     pub erases: Vec<u64>,
     pub is_broken: bool,
+    /// The address of a byte that no longer erases.
+    pub worn_at: Option<u32>,
 }
 
 impl Flash {
@@ -245,6 +247,7 @@ impl Flash {
             bytes: vec![0xff; bytes],
             erases: vec![0; bytes / FLASH_PAGE_BYTES],
             is_broken: false,
+            worn_at: None,
         }
     }
 
@@ -294,6 +297,9 @@ unsafe extern "C" fn write(
 unsafe extern "C" fn erase(context: *mut c_void, from: u32, length: u32) -> c_int {
     let flash = unsafe { &mut *context.cast::<Flash>() };
     flash.range(from, usize::try_from(length).unwrap()).fill(0xff);
+    if let Some(at) = flash.worn_at {
+        flash.range(at, 1)[0] &= 0xfe;
+    }
     flash.erases[from as usize / FLASH_PAGE_BYTES] += 1;
     c_int::from(flash.is_broken)
 }

@@ -43,6 +43,20 @@ fn nothing_acknowledged_is_lost_wherever_the_power_goes_in_a_ring() {
     assert!(crash_everywhere(&Nor::<1, 8, 1024>::with_ecc(RING_PAGES), 7, 160) > 20_000);
 }
 
+#[test]
+fn nothing_acknowledged_is_lost_wherever_the_power_goes_while_worn_places_are_skipped() {
+    // By page and byte. The logs start at pages 1, 3, 7 and 9, and the areas at 5, 6, 11 and 12.
+    let never_erased = [(1, 20), (5, 600), (8, 100)].map(|at| (at, false));
+    // In a head's version, a log's mark, a void mark, and a record far into a log.
+    let never_written = [(3, 23), (7, 0), (9, 8), (1, 900)].map(|at| (at, true));
+    for (seed, worn) in [(8, &never_erased[..]), (9, &never_written)] {
+        let chip = Nor::<1, 8, 1024>::with_ecc(RING_PAGES);
+        worn.iter()
+            .for_each(|((page, byte), value)| chip.wear_out((page * 1024 + byte) * 8, *value));
+        assert!(crash_everywhere(&chip, seed, 100) > 10_000);
+    }
+}
+
 /// A chip of this many pages holds a ring of two copies.
 const RING_PAGES: usize = 13;
 
@@ -80,7 +94,10 @@ fn crash_everywhere<const READ: usize, const WORD: usize, const PAGE: usize>(
         assert_eq!(State::of(&mut flash), state, "step {place}: {step:?}");
         let whole = nor.copy();
         assert_eq!(State::of(&mut Flash::open_ring(whole.clone(), ring, IDENTITY).unwrap()), state);
-        assert_eq!(whole.steps(), 0, "a whole flash is not written to: step {place}");
+        assert!(
+            whole.steps() == 0 || nor.is_worn(),
+            "a whole flash is not written to: step {place}"
+        );
     }
     assert!(saved > 2 && installed > 0, "{saved} snapshots saved, {installed} installed");
     kills

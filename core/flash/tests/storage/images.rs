@@ -1,9 +1,9 @@
 //! Flash written by earlier commits, as a firmware update would find it.
 //!
 //! The files start at a chip's first byte, with words of 4 bytes and pages of 256. Commit 98aa206
-//! ran the steps of `script` for seed 4, and cc47270 wrote the records.
+//! ran the steps of `script` for seed 4, 77e3ed17 ran them in a ring, and cc47270 wrote the records.
 
-use coracle_flash::{Flash, LastRecord};
+use coracle_flash::{Flash, LastRecord, Ring};
 
 use crate::nor::Nor;
 use crate::record::record;
@@ -53,6 +53,23 @@ fn logs_of_98aa206_that_were_being_replaced_open() {
     let states = [before.clone(), before.after(&save)];
     open(include_bytes!("../images/98aa206-new-log-unmarked.bin"), &states);
     assert_eq!(open(include_bytes!("../images/98aa206-two-whole-logs.bin"), &states), 1);
+}
+
+#[test]
+fn a_ring_of_77e3ed17_opens_and_skips_a_worn_log() {
+    let chip = Nor::<1, 4, 256>::new(49);
+    chip.overwrite(include_bytes!("../images/77e3ed17-ring.bin"));
+    let ring = Ring::new(layout(PAGE), 2 * layout(PAGE).bytes());
+    let (mut flash, mut state) =
+        (Flash::open_ring(chip.clone(), ring, IDENTITY).unwrap(), after(150));
+    assert_eq!((State::of(&mut flash), chip.steps()), (state.clone(), 0));
+    chip.wear_out(3000 * 8, false);
+    for step in script(&state, 1, 100) {
+        act(&mut flash, &step).unwrap();
+        state = state.after(&step);
+    }
+    assert!(flash.wear().failures() > 0);
+    assert_eq!(State::of(&mut Flash::open_ring(chip, ring, IDENTITY).unwrap()), state);
 }
 
 #[test]

@@ -183,9 +183,13 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> Nor<READ, WORD, PA
         self.0.borrow_mut().sectors.push(pages.start * PAGE..pages.end * PAGE);
     }
 
-    /// From the next erase of its page on, this bit keeps this value.
+    /// This bit no longer erases if `value` is false, and is no longer programmed if it is true.
     pub fn wear_out(&self, bit: usize, value: bool) {
         self.0.borrow_mut().stuck.push((bit, value));
+    }
+
+    pub fn is_worn(&self) -> bool {
+        !self.0.borrow().stuck.is_empty()
     }
 
     /// The word that holds this byte fails to read from now on.

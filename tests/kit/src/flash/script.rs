@@ -265,7 +265,13 @@ fn stage<F: NorFlash>(
     let pieces: Vec<_> = picture.contents.chunks(piece).enumerate().collect();
     for (place, bytes) in pieces.iter().rev().take(most).chain(pieces.last()) {
         let offset = u64::try_from(place * piece).unwrap();
-        assert_eq!(flash.stage(name, offset, bytes)?, Staging::Kept);
+        let failures = flash.wear().failures();
+        let staging = flash.stage(name, offset, bytes)?;
+        // A leader starts again after a worn area has refused its snapshot.
+        if staging == Staging::NoRoom && flash.wear().failures() > failures {
+            return stage(flash, picture, piece, most);
+        }
+        assert_eq!(staging, Staging::Kept);
     }
     if most > pieces.len() {
         let mut whole = vec![0; picture.contents.len()];
