@@ -8,10 +8,22 @@
 cmake_minimum_required(VERSION 3.16)
 project(coracle VERSION 0.1.2 LANGUAGES NONE)
 
-set(CORACLE_TARGET "" CACHE STRING
-    "The Rust target, such as thumbv7em-none-eabihf; empty for this machine")
-set(CORACLE_OPTIMISE "" CACHE STRING "Optimisation level: 3 for speed, s or z for size; empty for the default")
-set(CORACLE_CARGO cargo CACHE STRING "The cargo executable")
+# Creating a cache entry would discard a parent project's variable of that name (policy CMP0126).
+function(coracle_setting name default description)
+    if(NOT DEFINED ${name})
+        set(${name} "${default}" CACHE STRING "${description}")
+    endif()
+endfunction()
+
+coracle_setting(CORACLE_TARGET "" "The Rust target, such as thumbv7em-none-eabihf; empty for this machine")
+coracle_setting(CORACLE_OPTIMISE "" "Optimisation level: 3 for speed, s or z for size; empty for the default")
+coracle_setting(CORACLE_CARGO cargo "The cargo executable")
+
+if(CMAKE_CROSSCOMPILING AND CORACLE_TARGET STREQUAL "")
+    message(FATAL_ERROR
+        "This is a cross build, but coracle would be built for this machine. Set CORACLE_TARGET to "
+        "the Rust target, such as thumbv7em-none-eabihf, before add_subdirectory().")
+endif()
 
 # Each also becomes a #define in the header. An empty value selects the default in src/capacities.rs.
 set(capacities
@@ -19,7 +31,7 @@ set(capacities
     DATAGRAM_BYTES ADDRESS_BYTES FLASH_PAGE_BYTES FLASH_WORD_BYTES)
 set(environment "")
 foreach(name IN LISTS capacities)
-    set(CORACLE_${name} "" CACHE STRING "A capacity; see docs/embed/c.md")
+    coracle_setting(CORACLE_${name} "" "A capacity; see docs/embed/c.md")
     if(CORACLE_${name} STREQUAL "")
         list(APPEND environment --unset=CORACLE_${name})
     else()

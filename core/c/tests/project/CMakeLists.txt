@@ -2,6 +2,7 @@
 cmake_minimum_required(VERSION 3.16)
 project(user C CXX)
 if(CORACLE_SOURCE)
+    set(CORACLE_FLASH_PAGE_BYTES 131072)
     add_subdirectory(${CORACLE_SOURCE} coracle)
 else()
     find_package(coracle 0.1 REQUIRED)
