@@ -56,6 +56,12 @@ if(NOT CORACLE_TARGET STREQUAL "")
     set(target_option --target ${CORACLE_TARGET})
 endif()
 
+# Only ELF libraries get private symbols.
+set(is_elf TRUE)
+if(CORACLE_TARGET MATCHES "apple|windows|uefi|wasm" OR (NOT CORACLE_TARGET AND (CMAKE_HOST_APPLE OR CMAKE_HOST_WIN32)))
+    set(is_elf FALSE)
+endif()
+
 # Cargo decides what to rebuild.
 add_custom_target(coracle_build ALL
     COMMAND ${CMAKE_COMMAND} -E env ${environment}
@@ -64,6 +70,7 @@ add_custom_target(coracle_build ALL
         ${CORACLE_CARGO} rustc --locked --quiet --release --package coracle-c
         --features panic-handler --crate-type staticlib --target-dir ${cargo_dir} ${target_option}
     COMMAND ${CMAKE_COMMAND} -D built=${built} -D library=${library} -D include_dir=${include_dir}
+        -D is_elf=${is_elf} -D cargo=${CORACLE_CARGO} -D NM=${CMAKE_NM} -D OBJCOPY=${CMAKE_OBJCOPY}
         -P ${CMAKE_CURRENT_SOURCE_DIR}/cmake/header.cmake
     BYPRODUCTS ${library} ${include_dir}/coracle.h ${include_dir}/coracle_build.h
     WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR}

@@ -1,5 +1,6 @@
 # Copies the library, and extracts the header lines embedded in it. Unchanged files are left alone,
 # so that nothing is recompiled.
+cmake_minimum_required(VERSION 3.16)
 get_filename_component(source ${CMAKE_CURRENT_LIST_DIR}/../include/coracle.h ABSOLUTE)
 file(STRINGS ${built} lines REGEX "^#define CORACLE_")
 if(NOT lines)
@@ -9,6 +10,11 @@ list(REMOVE_DUPLICATES lines)
 list(JOIN lines "\n" text)
 file(WRITE ${include_dir}/coracle_build.h.new
     "/* What libcoracle.a was built with. Do not change it here: build the library again. */\n${text}\n")
+if(is_elf)
+    include(${CMAKE_CURRENT_LIST_DIR}/private.cmake)
+    make_private(${built} ${built}.private)
+    set(built ${built}.private)
+endif()
 foreach(pair
     "${include_dir}/coracle_build.h.new>${include_dir}/coracle_build.h"
     "${source}>${include_dir}/coracle.h"
