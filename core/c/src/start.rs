@@ -2,15 +2,15 @@
 
 use core::mem::MaybeUninit;
 
-use coracle::{Checksum, NodeId, Raft, RaftOf};
-use coracle_flash::{Flash, Ring};
+use coracle::{Checksum, NodeId, Setup};
+use coracle_flash::{Flash, Ring, StartError};
 
 use crate::capacities::{DATAGRAM_BYTES, MEMBERS};
 use crate::errors::Error;
 use crate::field::Field;
 use crate::flash::{Driver, FlashOptions, identity};
 use crate::machine::Machine;
-use crate::member::{Auxiliary, Log, Member, Parts};
+use crate::member::{Auxiliary, Log, Member};
 use crate::memory::{EventData, NodeMemory};
 use crate::options::{Options, Random};
 use crate::sealing::Sealing;
@@ -42,7 +42,7 @@ pub(crate) unsafe fn start(node: *mut NodeMemory, options: *const Options) -> Re
     let store = Store::in_memory(areas);
     // SAFETY: as above.
     let place = unsafe { place(node, &core, random) };
-    put(place, Raft::new(&core, others, log, random, Checksum), store, machine)?;
+    build(place, Setup::new(&core, others, log, random, Checksum), store, machine)?;
     Ok(())
 }
 
@@ -91,21 +91,43 @@ unsafe fn resume(
     if machine.snapshot.is_none() {
         return Err(Error::Callback);
     }
-    let opened = Flash::open_ring(flash.driver(&ring)?, ring, identity(&core))?;
+    // SAFETY: the field is within the memory.
+    let slot = unsafe { &raw mut (*node).flash };
     // SAFETY: the memory is ours, and nobody refers to it yet.
-    let (log, mut flash) = unsafe {
-        let flash = (&raw mut (*node).flash).cast::<Flash<Driver>>();
-        flash.write(opened);
-        (clean_log(node), Field::new(flash))
+    open(unsafe { &mut *slot }, flash, ring, &core)?;
+    // SAFETY: it is initialised now. `stored` is used only while the node makes no call.
+    let (mut stored, store) = unsafe {
+        let flash = slot.cast::<Flash<Driver>>();
+        (Field::new(flash), Store::in_flash(Field::new(flash)))
     };
-    // SAFETY: as above.
-    let place = unsafe { place(node, &core, random) };
-    let started = flash.start(&core, others, (log, random, Checksum), buffer);
-    let snapshot = flash.recovered().and_then(|recovered| recovered.snapshot);
-    let member = put(place, started, Store::in_flash(flash), machine)?;
-    if let Some(snapshot) = snapshot {
+    // SAFETY: nothing refers to the rest of the memory.
+    let (log, place) = unsafe { (clean_log(node), place(node, &core, random)) };
+    let found = stored.recovered();
+    let saved = found.as_ref().map(|found| stored.saved(found, buffer)).transpose()?;
+    let mut setup = Setup::new(&core, others, log, random, Checksum);
+    if let Some(saved) = &saved {
+        setup = setup.recovering(saved);
+    }
+    let member = build(place, setup, store, machine)?;
+    let Some(found) = found else { return Ok(()) };
+    member.recover_entries(|_, take| {
+        stored.each_entry(buffer, |entry| take(entry).map_err(StartError::Entries))
+    })?;
+    if let Some(snapshot) = found.snapshot {
         member.restore_kept(snapshot.length)?;
     }
+    Ok(())
+}
+
+/// Opens the flash in its slot. Kept out of line, so that its copies leave the stack again.
+#[inline(never)]
+fn open(
+    slot: &mut MaybeUninit<Flash<Driver>>,
+    flash: &FlashOptions,
+    ring: Ring,
+    options: &coracle::Options,
+) -> Result<(), Error> {
+    slot.write(Flash::open_ring(flash.driver(&ring)?, ring, identity(options))?);
     Ok(())
 }
 
@@ -147,30 +169,14 @@ unsafe fn place<'m>(
     }
 }
 
-/// Builds the node if the raft was created.
-///
-/// A raft is most of a node, and stack is scarce. This and `make` are separate functions so that
-/// the copy out of the `Result` is not on the stack while the raft is being built.
+/// Builds the node in its slot, so that it never passes through the stack. As an argument, the slot
+/// is known not to alias.
 #[inline(never)]
-fn put<E: Into<Error>>(
-    place: &mut MaybeUninit<Member>,
-    raft: Result<RaftOf<Parts, MEMBERS>, E>,
+fn build<'m>(
+    place: &'m mut MaybeUninit<Member>,
+    setup: Setup<'_, Field<Log>, Random, Checksum>,
     store: Store,
     machine: Machine,
-) -> Result<&mut Member, Error> {
-    match raft {
-        Ok(raft) => Ok(make(place, raft, store, machine)),
-        Err(error) => Err(error.into()),
-    }
-}
-
-/// Builds the node in place. As an argument, the slot is known not to alias.
-#[inline(never)]
-fn make(
-    place: &mut MaybeUninit<Member>,
-    raft: RaftOf<Parts, MEMBERS>,
-    store: Store,
-    machine: Machine,
-) -> &mut Member {
-    place.write(Member::new(raft, store, machine))
+) -> Result<&'m mut Member, Error> {
+    Ok(Member::new_in(place, setup, store, || machine)?)
 }

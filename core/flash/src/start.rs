@@ -134,7 +134,8 @@ impl<F: NorFlash> Flash<F> {
     }
 
     /// The stored state other than the entries. The members are read into `buffer`.
-    fn saved<'b>(&mut self, found: &Recovered, buffer: &'b mut [u8]) -> Started<Saved<'b>, F> {
+    #[doc(hidden)] // For coracle-c.
+    pub fn saved<'b>(&mut self, found: &Recovered, buffer: &'b mut [u8]) -> Started<Saved<'b>, F> {
         let Recovered { hard, base, snapshot, .. } = *found;
         Ok(Saved {
             hard,
