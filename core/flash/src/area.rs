@@ -3,7 +3,7 @@
 use embedded_storage::nor_flash::NorFlash;
 
 use crate::error::{FlashError, LayoutError};
-use crate::format::{CRC, PIECE_HEAD_BYTES, decode_piece, encode_piece};
+use crate::format::{Digest, PIECE_HEAD_BYTES, decode_piece, encode_piece};
 use crate::medium::{BLOCK, Result, Writer, bytes_of, padded, read};
 use crate::ring::Ring;
 
@@ -100,7 +100,7 @@ pub(crate) fn check<F: NorFlash>(
     if length > kept.end - from {
         return Err(damage);
     }
-    let mut digest = CRC.digest();
+    let mut digest = Digest::default();
     let mut buffer = [0; BLOCK];
     let mut done = 0;
     while done < length {

@@ -14,7 +14,6 @@ use coracle::{
     Checksum, ClusterId, EntryId, Epoch, HardState, Incarnation, Index, MemberId, NodeId, Seal,
     Term,
 };
-use crc::{CRC_32_ISO_HDLC, Crc, Table};
 
 /// The node that the flash belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,9 +55,20 @@ pub(crate) struct RecordHead {
     pub parts: u32,
 }
 
-pub(crate) static CRC: Crc<u32, Table<1>> = Crc::<u32, Table<1>>::new(&CRC_32_ISO_HDLC);
+/// A running CRC-32, using the table that datagrams need anyway.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Digest(u32);
 
-pub(crate) type Digest = crc::Digest<'static, u32, Table<1>>;
+impl Digest {
+    #[inline(never)]
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
+        self.0 = Checksum::extend(self.0, bytes);
+    }
+
+    pub(crate) const fn finalize(self) -> u32 {
+        self.0
+    }
+}
 
 pub(crate) const HEAD_BYTES: usize = 32;
 pub(crate) const RECORD_HEAD_BYTES: usize = 12;
@@ -86,7 +96,7 @@ pub(crate) fn encode_head(generation: u64, identity: Identity) -> [u8; HEAD_BYTE
     bytes
 }
 
-/// The CRC-32 of contiguous bytes, using the table that datagrams need anyway.
+/// The CRC-32 of contiguous bytes.
 pub(crate) fn sum(bytes: &[u8]) -> [u8; 4] {
     let mut sum = [0; 4];
     Checksum.seal(bytes, &mut sum);

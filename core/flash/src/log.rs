@@ -21,7 +21,7 @@ use embedded_storage::nor_flash::NorFlash;
 
 use crate::error::{FlashError, LayoutError};
 use crate::format::{
-    self, CRC, ENTRIES, FIRST_BYTES, HARD, HARD_BYTES, HEAD_BYTES, Identity, KEPT, KEPT_BYTES,
+    self, Digest, ENTRIES, FIRST_BYTES, HARD, HARD_BYTES, HEAD_BYTES, Identity, KEPT, KEPT_BYTES,
     Kept, RECORD_HEAD_BYTES, RecordHead,
 };
 use crate::layout::{overhead, records_at};
@@ -423,7 +423,7 @@ impl Log {
         if head.length > self.limit() - parts_at {
             return Err(damage());
         }
-        let mut digest = CRC.digest();
+        let mut digest = Digest::default();
         each_block(flash, parts_at, head.length, |_, block| {
             digest.update(block);
             Ok(())
@@ -641,7 +641,7 @@ impl Log {
             parts |= ENTRIES;
             pieces = [hard, &first, front, back];
         }
-        let mut digest = CRC.digest();
+        let mut digest = Digest::default();
         pieces.iter().for_each(|piece| digest.update(piece));
         let length = pieces.iter().fold(0, |sum: u32, it| sum.saturating_add(bytes_of(it.len())));
         let head = bytes_of(RECORD_HEAD_BYTES);
@@ -692,7 +692,7 @@ impl Log {
 
     /// Writes the plan to the next log that works, and voids this one.
     pub(crate) fn begin<F: NorFlash>(&mut self, flash: &mut F, plan: &Plan<'_>) -> Result<(), F> {
-        let (mut length, mut digest) = (0_u32, CRC.digest());
+        let (mut length, mut digest) = (0_u32, Digest::default());
         let parts = self.compose(flash, plan, |_, bytes| {
             length = length.saturating_add(bytes_of(bytes.len()));
             digest.update(bytes);
@@ -715,7 +715,7 @@ impl Log {
         let mut log = left.map_or(0, |current| self.ring.after(current));
         let mut generation = self.generation + 1;
         loop {
-            let checksum = RecordHead::sum(digest.clone(), length, parts, generation);
+            let checksum = RecordHead::sum(digest, length, parts, generation);
             let head = RecordHead { checksum, length, parts };
             let Err(error) = self.move_to(flash, (log, generation), head, plan) else { break };
             let next = self.ring.after(log);
