@@ -6,6 +6,18 @@ use coracle::{Dropped, NodeError, ProposeError, ReadError, RecoverError, SetupEr
 use coracle_flash::{FlashError, StartError};
 use embedded_storage::nor_flash::{NorFlashError, NorFlashErrorKind};
 
+/// A C string in a static of its own. Literals share one section, which the linker keeps whole, even
+/// for a program that never asks for a message.
+macro_rules! text {
+    ($text:literal) => {{
+        static BYTES: [u8; $text.len() + 1] = match concat!($text, "\0").as_bytes().first_chunk() {
+            Some(bytes) => *bytes,
+            None => [0; _],
+        };
+        const { terminated(&BYTES) }
+    }};
+}
+
 macro_rules! errors {
     (
         $($name:ident = $number:literal, $text:literal;)*
@@ -48,11 +60,8 @@ macro_rules! errors {
             pub const fn text(code: c_int) -> &'static CStr {
                 match code {
                     0.. => c"no error",
-                    $($number => {
-                        const TEXT: &CStr = terminated(concat!($text, "\0"));
-                        TEXT
-                    })*
-                    $($more_number => const { terminated(concat!($more_text, "\0")) },)*
+                    $($number => text!($text),)*
+                    $($more_number => text!($more_text),)*
                     _ => c"an error of a later version of coracle",
                 }
             }
@@ -134,8 +143,8 @@ impl NorFlashError for DriverFailed {
     }
 }
 
-const fn terminated(text: &'static str) -> &'static CStr {
-    match CStr::from_bytes_with_nul(text.as_bytes()) {
+const fn terminated(text: &'static [u8]) -> &'static CStr {
+    match CStr::from_bytes_with_nul(text) {
         Ok(text) => text,
         Err(_) => c"",
     }
