@@ -287,6 +287,14 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     /// `buffer` must be as long as the configured datagram size. A request that does not fit is
     /// kept and counted.
     pub fn poll<'b>(&mut self, buffer: &'b mut [u8]) -> Option<ClientEvent<'b, A>> {
+        self.poll_for::<true>(buffer)
+    }
+
+    /// Like [`poll`](Self::poll). `OPERATOR` is as for [`step_for`](Self::step_for).
+    pub(crate) fn poll_for<'b, const OPERATOR: bool>(
+        &mut self,
+        buffer: &'b mut [u8],
+    ) -> Option<ClientEvent<'b, A>> {
         match &self.phase {
             Phase::Idle | Phase::Abandoned { .. } => None,
             Phase::Active(active) => match active.due {
@@ -295,7 +303,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
             },
             Phase::Finished(finish) => {
                 let (from, epoch) = (finish.from, finish.epoch);
-                let outcome = self.outcome(finish.ending, buffer);
+                let outcome = self.outcome::<OPERATOR>(finish.ending, buffer);
                 self.phase = Phase::Idle;
                 Some(ClientEvent::Finished { from, epoch, outcome })
             }
@@ -379,7 +387,11 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         Ticks(low.saturating_add(jitter))
     }
 
-    fn outcome<'b>(&self, ending: Ending, buffer: &'b mut [u8]) -> Outcome<'b> {
+    fn outcome<'b, const OPERATOR: bool>(
+        &self,
+        ending: Ending,
+        buffer: &'b mut [u8],
+    ) -> Outcome<'b> {
         match ending {
             Ending::Applied(entry) => match self.copy_out(buffer) {
                 Some(response) => Outcome::Applied { entry, response },
@@ -389,6 +401,11 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
                 Some(answer) => Outcome::Answered { index, answer },
                 None => Outcome::AnswerTooLong { bytes: self.length },
             },
+            Ending::Status | Ending::Peers { .. } | Ending::Admin(_) | Ending::Members { .. }
+                if !OPERATOR =>
+            {
+                Outcome::AnswerTooLong { bytes: self.length }
+            }
             Ending::Status => match self.bytes.get(..self.length).and_then(Status::decode) {
                 Some(status) => Outcome::Status(status),
                 None => Outcome::AnswerTooLong { bytes: self.length },

@@ -4,6 +4,7 @@ pub(crate) mod body;
 mod header;
 mod hint;
 mod reader;
+mod reply;
 mod request;
 pub(crate) mod writer;
 
@@ -14,7 +15,7 @@ pub use header::{
     ClientRoute, FULL_HEADER_BYTES, HEADER_BYTES, Header, Introduction, MAX_NUMBER, Route, VERSION,
 };
 
-use crate::message::Message;
+use crate::message::{Message, Reply};
 use crate::seal::Seal;
 use crate::types::ClientId;
 use body::Kind;
@@ -127,6 +128,18 @@ pub fn decode<'a, S: Seal>(
     let (header, kind, rest) = Header::read(datagram)?;
     let body = open(datagram, rest, seal)?;
     Ok((header, body::read(kind, body)?))
+}
+
+/// Like [`decode`], but only for the replies to sessions, commands and queries.
+pub(crate) fn decode_session_reply<'a, S: Seal>(
+    datagram: &'a [u8],
+    seal: &S,
+) -> Result<(Header, Reply<'a>), DecodeError> {
+    let (header, Kind::Reply, rest) = Header::read(datagram)? else {
+        return Err(DecodeError::Kind);
+    };
+    let body = open(datagram, rest, seal)?;
+    Ok((header, reply::read_session_reply(body).ok_or(DecodeError::Body)?))
 }
 
 /// Verifies the seal and strips it from `rest`, the datagram after its header.

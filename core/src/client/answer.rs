@@ -34,7 +34,17 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     /// [`ClientDropped`] says why the datagram was dropped. It was counted, and any leader that it
     /// names is asked next; nothing else has changed.
     pub fn step(&mut self, from: A, datagram: &[u8]) -> Result<(), ClientDropped> {
-        let taken = self.take(from, datagram);
+        self.step_for::<true>(from, datagram)
+    }
+
+    /// Like [`step`](Self::step). Without `OPERATOR`, it links only the code for commands and
+    /// queries, and no other operation may be started.
+    pub(crate) fn step_for<const OPERATOR: bool>(
+        &mut self,
+        from: A,
+        datagram: &[u8],
+    ) -> Result<(), ClientDropped> {
+        let taken = self.take::<OPERATOR>(from, datagram);
         match taken {
             Ok(()) => {}
             Err(ClientDropped::Undecodable(_)) => count(&mut self.counters.undecodable),
@@ -54,11 +64,20 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         self.step(from, datagram)
     }
 
-    fn take(&mut self, from: A, datagram: &[u8]) -> Result<(), ClientDropped> {
-        let (header, message) =
-            wire::decode(datagram, &self.seal).map_err(ClientDropped::Undecodable)?;
+    fn take<const OPERATOR: bool>(
+        &mut self,
+        from: A,
+        datagram: &[u8],
+    ) -> Result<(), ClientDropped> {
+        let (header, reply) = if OPERATOR {
+            match wire::decode(datagram, &self.seal).map_err(ClientDropped::Undecodable)? {
+                (header, Message::Reply(reply)) => (header, reply),
+                _ => return Err(ClientDropped::Misdirected),
+            }
+        } else {
+            wire::decode_session_reply(datagram, &self.seal).map_err(ClientDropped::Undecodable)?
+        };
         let Route::Client(route) = header.route else { return Err(ClientDropped::Misdirected) };
-        let Message::Reply(reply) = message else { return Err(ClientDropped::Misdirected) };
         if route.cluster != self.options.cluster || route.client != self.id {
             return Err(ClientDropped::Misdirected);
         }
@@ -67,7 +86,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         if reply.echo < active.first || reply.echo > self.number {
             return Err(ClientDropped::Stale);
         }
-        let verdict = self.judge(&active, route.epoch, &reply);
+        let verdict = self.judge::<OPERATOR>(&active, route.epoch, &reply);
         if let (Err(ClientDropped::Stale), Answer::NotLeader(hint)) = (&verdict, reply.answer) {
             self.named = self.place_of(hint).or(self.named);
         }
@@ -83,7 +102,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     /// Interprets a reply. One that ends the operation counts whichever copy it answers. Most
     /// others are advice about the latest copy, and are followed once. A command can only have been
     /// applied in its session's epoch.
-    fn judge<'a>(
+    fn judge<'a, const OPERATOR: bool>(
         &self,
         active: &Active,
         epoch: Epoch,
@@ -109,24 +128,26 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
             (NextRequest::Query, Answer::Answered { index, answer }) => {
                 Ok(Verdict::Ended(Ending::Answered(index), answer))
             }
-            (NextRequest::Status, Answer::Status(status)) if Status::decode(status).is_some() => {
+            (NextRequest::Status, Answer::Status(status))
+                if OPERATOR && Status::decode(status).is_some() =>
+            {
                 Ok(Verdict::Ended(Ending::Status, status))
             }
             (NextRequest::Peers(asked), Answer::Peers { first, total, peers })
-                if first == asked && PeerPage::parse(peers).is_some() =>
+                if OPERATOR && first == asked && PeerPage::parse(peers).is_some() =>
             {
                 Ok(Verdict::Ended(Ending::Peers { first, total }, peers))
             }
             (
                 NextRequest::Admin(Admin::Change(_)),
                 Answer::Admin(AdminAnswer::Members { version, .. }),
-            ) => {
+            ) if OPERATOR => {
                 let hint = PaddingHint::in_configuration(epoch, version);
                 // A reply to any copy counts: on a slow link, each follows a retransmission.
                 let is_known = matches!(active.kind, Kind::Admin(_, _, bound) if bound == hint);
                 if is_known { Err(ClientDropped::Stale) } else { Ok(Verdict::Confirm(hint)) }
             }
-            (NextRequest::Admin(_), Answer::Admin(answer)) => judge_admin(answer),
+            (NextRequest::Admin(_), Answer::Admin(answer)) if OPERATOR => judge_admin(answer),
             (
                 NextRequest::Open
                 | NextRequest::Command(_)
@@ -233,7 +254,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
             Verdict::Ended(ending, content) => {
                 let ending = self.keep(ending, content);
                 self.end(active.kind, ending);
-                if active.kind == Kind::Command || active.kind == Kind::Query {
+                if matches!(active.kind, Kind::Command | Kind::Query) {
                     self.settle(place);
                 }
                 self.phase = Phase::Finished(Finish { kind: active.kind, from, epoch, ending });

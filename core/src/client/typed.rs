@@ -184,7 +184,15 @@ where
     /// Returns the next datagram to send or the operation's outcome, if any. `buffer` is as for
     /// [`Client::poll`].
     pub fn poll<'b>(&mut self, buffer: &'b mut [u8]) -> Option<MachineEvent<'b, A, M::Response>> {
-        Some(match self.client.poll(buffer)? {
+        self.poll_for::<true>(buffer)
+    }
+
+    /// Like [`poll`](Self::poll). `OPERATOR` is as for [`Client::step_for`].
+    pub(crate) fn poll_for<'b, const OPERATOR: bool>(
+        &mut self,
+        buffer: &'b mut [u8],
+    ) -> Option<MachineEvent<'b, A, M::Response>> {
+        Some(match self.client.poll_for::<OPERATOR>(buffer)? {
             ClientEvent::Send { to, datagram } => MachineEvent::Send { to, datagram },
             ClientEvent::Finished { outcome, .. } => MachineEvent::ended(outcome),
         })

@@ -138,7 +138,7 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
     ) -> Result<(), crate::Dropped> {
         if self.is_for_us(datagram) {
             // The client counts what it drops.
-            let _late = self.client.step((), datagram);
+            let _late = self.client.client_mut().step_for::<false>((), datagram);
             return Ok(());
         }
         node.step(from, datagram)
@@ -201,7 +201,7 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
                     if to != Destination::Client(self.own) || !self.is_for_us(datagram) {
                         return Ok(super::send(to, buffer, length));
                     }
-                    let _late = self.client.step((), datagram);
+                    let _late = self.client.client_mut().step_for::<false>((), datagram);
                 }
                 Yield::Event(event) => return Ok(Some(event)),
             }
@@ -213,7 +213,7 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
         if self.client.client().is_finished() {
             return None;
         }
-        match self.client.poll(buffer)? {
+        match self.client.poll_for::<false>(buffer)? {
             MachineEvent::Send { datagram, .. } => Some(datagram.len()),
             MachineEvent::Applied { .. }
             | MachineEvent::Answered { .. }
@@ -227,7 +227,11 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
         &mut self,
         buffer: &'b mut [u8],
     ) -> Option<MachineEvent<'b, (), ResponseOf<P>>> {
-        if self.client.client().is_finished() { self.client.poll(buffer) } else { None }
+        if self.client.client().is_finished() {
+            self.client.poll_for::<false>(buffer)
+        } else {
+            None
+        }
     }
 
     /// The ticks until the next timer of the node or this caller expires.

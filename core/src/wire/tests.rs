@@ -5,15 +5,17 @@ extern crate std;
 use std::vec::Vec;
 
 use super::body::{self, Kind};
+use super::reply::read_session_reply;
 use super::writer::Writer;
 use crate::admin::Change;
 use crate::configuration::Address;
 use crate::encode::derived;
 use crate::message::{
-    Admin, BootReply, HELLO_PADDING, Hello, HelloReply, Message, Request, Standing, Want,
+    Admin, Answer, BootReply, HELLO_PADDING, Hello, HelloReply, Message, Refusal, Reply, Request,
+    Standing, Want,
 };
 use crate::sizes::{LogSize, Sizes};
-use crate::types::{Epoch, Incarnation, MemberId, NodeId, Nonce, SessionId};
+use crate::types::{EntryId, Epoch, Incarnation, Index, MemberId, NodeId, Nonce, SessionId, Term};
 
 #[test]
 fn handwritten_bodies_are_those_that_serde_derives() {
@@ -29,16 +31,49 @@ fn handwritten_decoders_accept_exactly_what_derived_ones_do() {
         let check = |body: &[u8]| {
             assert_eq!(body::read(kind, body).ok(), read_derived(kind, body), "{kind:?} {body:?}");
         };
-        for at in 0..=bytes.len() {
-            let (before, after) = bytes.split_at(at);
-            check(before);
-            for byte in 0..=u8::MAX {
-                let rest = after.get(1..).unwrap_or_default();
-                check(&[before, &[byte], after].concat());
-                check(&[before, &[byte], rest].concat());
-                // An overlong varint, if the byte has its top bit set.
-                check(&[before, &[byte, 0], rest].concat());
-            }
+        each_mutation(&bytes, check);
+    }
+}
+
+#[test]
+fn replies_to_sessions_are_decoded_exactly_as_the_derived_decoder_does() {
+    let entry = EntryId { term: Term(3), index: Index(70_000) };
+    let answers = [
+        Answer::Opened(SessionId(300)),
+        Answer::Applied { entry, response: b"yes" },
+        Answer::Answered { index: entry.index, answer: b"no" },
+        Answer::NotLeader(None),
+        Answer::NotLeader(Some(NodeId(u32::MAX))),
+        Answer::Busy,
+        Answer::Unknown,
+        Answer::SessionExpired,
+        Answer::Refused(Refusal::Malformed),
+        Answer::Refused(Refusal::TooLarge(u32::MAX)),
+        Answer::Refused(Refusal::AnswerLongerThanRequest(200)),
+    ];
+    let is_for_session = |reply: &Reply<'_>| {
+        !matches!(reply.answer, Answer::Status(_) | Answer::Peers { .. } | Answer::Admin(_))
+    };
+    for answer in answers {
+        let reply = Reply { echo: 500, from: NodeId(2), answer };
+        let bytes = bytes_of(&Message::Reply(reply));
+        assert_eq!(read_session_reply(&bytes), Some(reply));
+        each_mutation(&bytes, |body| {
+            assert_eq!(read_session_reply(body), derived(body).filter(is_for_session), "{body:?}");
+        });
+    }
+}
+
+fn each_mutation(bytes: &[u8], check: impl Fn(&[u8])) {
+    for at in 0..=bytes.len() {
+        let (before, after) = bytes.split_at(at);
+        check(before);
+        for byte in 0..=u8::MAX {
+            let rest = after.get(1..).unwrap_or_default();
+            check(&[before, &[byte], after].concat());
+            check(&[before, &[byte], rest].concat());
+            // An overlong varint, if the byte has its top bit set.
+            check(&[before, &[byte, 0], rest].concat());
         }
     }
 }
