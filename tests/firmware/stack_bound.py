@@ -45,7 +45,8 @@ def read(image: str) -> dict[int, Function]:
     for line in listing.splitlines():
         if match := FUNCTION.match(line):
             function = functions.setdefault(int(match[1], 16), Function(int(match[1], 16), match[2]))
-        elif match := INSTRUCTION.match(line):
+        # The linker's padding reads as this short branch, which real code takes only within a function.
+        elif (match := INSTRUCTION.match(line)) and match[2] != "bmi.n":
             operation, operands = match[2], (match[3] or "").split("@")[0].split(";")[0].strip()
             step(function, operation.removesuffix(".w").removesuffix(".n"), operands)
             taken |= addresses(operation, operands, halves)
