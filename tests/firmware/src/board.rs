@@ -36,6 +36,31 @@ impl Line {
         (length <= into.len()).then_some((from, length))
     }
 
+    /// Tells the host, at address 0, that the board has started. Returns the length of its answer.
+    pub fn greet(&mut self, answer: &mut [u8]) -> usize {
+        // Interrupts stay masked, and only end a sleep.
+        cortex_m::interrupt::disable();
+        write(CONTROL, WITH_QUEUES);
+        write(INTERRUPTS, ON_RECEIVE);
+        write(NVIC_ENABLE, LINE_INTERRUPT);
+        self.send(0, &[]);
+        loop {
+            self.wait();
+            if let Some((0, length)) = self.receive(answer) {
+                return length;
+            }
+        }
+    }
+
+    /// Sleeps until a byte arrives, after [`greet`](Self::greet). The host sends empty frames, so
+    /// that timers are served.
+    pub fn wait(&mut self) {
+        write(NVIC_CLEAR, LINE_INTERRUPT);
+        if read(INTERRUPTS) & ON_RECEIVE != 0 && read(FLAGS) & NOTHING_RECEIVED != 0 {
+            cortex_m::asm::wfi();
+        }
+    }
+
     /// Sends a datagram.
     pub fn send(&mut self, to: Address, datagram: &[u8]) {
         let Ok(length) = u16::try_from(datagram.len()) else { return };
@@ -45,14 +70,15 @@ impl Line {
     }
 
     fn take(&mut self) -> u8 {
-        while read(FLAGS) & NOTHING_RECEIVED != 0 {}
+        while read(FLAGS) & NOTHING_RECEIVED != 0 {
+            self.wait();
+        }
         read(DATA).to_le_bytes()[0]
     }
 
     fn put(&mut self, byte: u8) {
         while read(FLAGS) & CANNOT_SEND != 0 {}
-        // SAFETY: the data register of a port that only this code uses.
-        unsafe { DATA.write_volatile(u32::from(byte)) };
+        write(DATA, u32::from(byte));
     }
 }
 
@@ -105,8 +131,20 @@ fn read(register: *const u32) -> u32 {
     unsafe { register.read_volatile() }
 }
 
+fn write(register: *mut u32, value: u32) {
+    // SAFETY: one of the registers below, for a port that only this code uses.
+    unsafe { register.write_volatile(value) }
+}
+
 const DATA: *mut u32 = 0x4000_c000 as *mut u32;
 const FLAGS: *const u32 = 0x4000_c018 as *const u32;
+const CONTROL: *mut u32 = 0x4000_c02c as *mut u32;
+const INTERRUPTS: *mut u32 = 0x4000_c038 as *mut u32;
+const NVIC_ENABLE: *mut u32 = 0xe000_e100 as *mut u32;
+const NVIC_CLEAR: *mut u32 = 0xe000_e280 as *mut u32;
+const WITH_QUEUES: u32 = 0x70;
+const ON_RECEIVE: u32 = 1 << 4;
+const LINE_INTERRUPT: u32 = 1 << 5;
 const NOTHING_RECEIVED: u32 = 1 << 4;
 const CANNOT_SEND: u32 = 1 << 5;
 

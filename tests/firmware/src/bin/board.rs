@@ -22,7 +22,9 @@ fn main() -> ! {
     let mut clock = Clock::new(peripherals.SYST);
     let mut random = Random::new(7);
     let mut line = Line::new();
+    black_box(line.greet(buffer));
     loop {
+        line.wait();
         black_box((clock.now(), random.next()));
         while let Some((from, length)) = line.receive(buffer) {
             line.send(from, buffer.get(..length).unwrap_or(&[]));

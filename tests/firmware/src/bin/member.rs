@@ -22,7 +22,15 @@ fn main() -> ! {
 
 #[inline(never)]
 fn set_up() -> Option<&'static mut Member> {
-    thin::member(&MEMBER, LOG.try_take()?, NodeId(1), &[NodeId(2), NodeId(3)])
+    let mut id = [0];
+    Line::new().greet(&mut id);
+    let id = u32::from(id[0]);
+    thin::member(
+        &MEMBER,
+        LOG.try_take()?,
+        NodeId(id),
+        &[NodeId(id % 3 + 1), NodeId((id + 1) % 3 + 1)],
+    )
 }
 
 #[inline(never)]
@@ -30,6 +38,7 @@ fn serve(member: &mut Member, clock: &mut Clock) -> ! {
     let Some(buffer) = BUFFER.try_take() else { stop() };
     let mut line = Line::new();
     loop {
+        line.wait();
         member.tell_time(Ticks(clock.now()));
         while let Some((from, length)) = line.receive(buffer) {
             // Dropped datagrams are counted.

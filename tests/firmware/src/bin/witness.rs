@@ -26,7 +26,7 @@ fn main() -> ! {
 #[inline(never)]
 fn set_up(line: &mut Line) -> Option<&'static mut Third> {
     let mut record = [0; WITNESS_RECORD];
-    let stored = line.receive(&mut record).map(|_| &record[..]);
+    let stored = (line.greet(&mut record) > 0).then_some(&record[..]);
     thin::witness(&WITNESS, stored, NodeId(3), &[NodeId(1), NodeId(2)])
 }
 
@@ -34,6 +34,7 @@ fn set_up(line: &mut Line) -> Option<&'static mut Third> {
 fn serve(witness: &mut Third, clock: &mut Clock, mut line: Line) -> ! {
     let Some(buffer) = BUFFER.try_take() else { stop() };
     loop {
+        line.wait();
         witness.tell_time(Ticks(clock.now()));
         while let Some((from, length)) = line.receive(buffer) {
             let _dropped = witness.step(from, buffer.get(..length).unwrap_or(&[]));
