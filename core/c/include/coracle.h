@@ -100,7 +100,8 @@ typedef struct coracle_flash {
     /* Writes whole words of CORACLE_FLASH_WORD_BYTES. A word is written once per erase, and
      * possibly a second time with zeros. */
     int (*write)(void *context, uint32_t at, const void *bytes, size_t length);
-    /* Erases whole pages of CORACLE_FLASH_PAGE_BYTES to 0xff. */
+    /* Erases whole pages of CORACLE_FLASH_PAGE_BYTES to 0xff, and nothing else. So build the
+     * library with the size of the chip's largest sector in this range. */
     int (*erase)(void *context, uint32_t from, uint32_t length);
 
     /* Two logs and two snapshot areas, starting at `offset`. All are whole pages. An area must
