@@ -17,7 +17,7 @@ pub(crate) struct ChunkProgress {
     /// The total number of chunks.
     count: u32,
     /// The first chunk that the follower lacks. Never above `next`.
-    from: u32,
+    pub(crate) from: u32,
     /// A bitmap of the chunks that it has, with `from` in the lowest bit.
     taken: u64,
     /// The first chunk that was never sent.
@@ -34,8 +34,11 @@ pub(crate) struct ChunkProgress {
     window: u32,
     /// Congestion control.
     pace: Pace,
-    /// When the follower last accepted a chunk, or was sent one while none was in flight.
+    /// When the follower last accepted a chunk, or was sent one while none was in flight. During a
+    /// back-off, when that ends.
     pub(crate) news_at: Ticks,
+    /// The heartbeats to wait when the follower next discards its chunks.
+    back_off: u8,
 }
 
 impl ChunkProgress {
@@ -56,6 +59,7 @@ impl ChunkProgress {
             window: 1,
             pace: Pace::new(),
             news_at: now,
+            back_off: 0,
         })
     }
 
@@ -174,6 +178,14 @@ impl ChunkProgress {
         is_news
     }
 
+    /// Returns the heartbeats to wait after the follower has discarded its chunks: none the first
+    /// time, and then 1, 3, 7 and so on.
+    pub(crate) const fn back_off(&mut self) -> u8 {
+        let beats = self.back_off;
+        self.back_off = beats << 1 | 1;
+        beats
+    }
+
     /// Handles a timeout: resends only the first missing chunk, or the last chunk if all have
     /// arrived and the result of the install is unknown.
     pub(crate) fn start_over(&mut self, sent: u64) {
@@ -192,7 +204,7 @@ impl ChunkProgress {
     pub(crate) fn fingerprint_words(&self) -> impl Iterator<Item = u64> {
         let Self { name, from, taken, next, again, again_end, window, pace, .. } = *self;
         let newest = self.answered.max(self.repeated_at);
-        let numbers = [from, next, again, again_end, window].map(u64::from);
+        let numbers = [from, next, again, again_end, window, self.back_off.into()].map(u64::from);
         [name.last.index.0, taken, newest]
             .into_iter()
             .chain(numbers)

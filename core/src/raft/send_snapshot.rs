@@ -205,6 +205,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let (now, window) = (self.now, self.options.window_bytes);
         let quota = self.expected_chunks();
         let (heartbeat, limits) = (self.options.timing.heartbeat, self.retransmission());
+        let longest_pause = self.options.timing.election_max.times(LONGEST_BACK_OFF);
         let (Role::Leader(leader), Some(link)) = (&mut self.role, self.links.get(peer)) else {
             return self.count_stale();
         };
@@ -238,13 +239,20 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
             return self.count_stale();
         }
+        let mut pause = Ticks(0);
         match reply.outcome {
+            // Chunks that were still in flight must not end a back-off.
+            ChunkOutcome::Taken { .. } if now < chunks.news_at => {}
             ChunkOutcome::Taken { upto, taken } => {
                 let window = chunks.window(window);
-                let is_first = !chunks.has_begun();
+                let (is_first, from) = (!chunks.has_begun(), chunks.from);
                 let is_news = chunks.on_reply(reply.echo, upto, taken, link.number, window);
+                // A disk that has damaged one snapshot may damage every one.
+                if chunks.from < from {
+                    pause = heartbeat.times(chunks.back_off().into()).min(longest_pause);
+                }
                 if is_news {
-                    chunks.news_at = now;
+                    chunks.news_at = now.plus(pause);
                 }
                 // Heartbeats get this reply too, even while chunks are being lost.
                 if progress.path.in_doubt != 0 {
@@ -273,15 +281,23 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                     progress.path.on_answer(reply.echo, false);
                 }
                 progress.timer.back_off();
-                let pause = Ticks(heartbeat.0.saturating_mul(beats.max(1)));
-                progress.timer.put_off(now.plus(pause));
-                progress.wait.until = Ticks(0);
-                self.wake = self.wake.min(progress.timer.at());
-                self.chunks.remove(peer);
+                pause = Ticks(heartbeat.0.saturating_mul(beats.max(1)));
                 count(&mut self.counters.snapshots_unwanted);
             }
         }
+        if pause > Ticks(0) {
+            self.pause_transfer(peer, now.plus(pause));
+        }
         self.confirm_read(peer, reply.echo);
+    }
+
+    /// Sends this follower no chunk until then, and lets no command wait for it.
+    fn pause_transfer(&mut self, peer: usize, until: Ticks) {
+        let Some(progress) = self.role.progress_mut(peer) else { return };
+        progress.timer.put_off(until);
+        progress.wait.until = Ticks(0);
+        self.wake = self.wake.min(until);
+        self.chunks.remove(peer);
     }
 
     /// Ends the transfer, if the follower durably holds enough to continue from the log.
@@ -303,3 +319,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 /// The pause after a follower refuses a snapshot, as a multiple of the time that the wasted chunks
 /// took.
 const PAUSE: u64 = 8;
+
+/// The longest pause before a discarded snapshot is sent again, in maximum election timeouts.
+const LONGEST_BACK_OFF: u64 = 4;

@@ -268,6 +268,32 @@ fn a_follower_that_has_lost_all_pieces_gets_as_many_at_once_as_before() {
 }
 
 #[test]
+fn a_snapshot_that_is_discarded_again_and_again_is_sent_after_growing_pauses() {
+    let mut bench = behind(4);
+    let mut number = chunks(&mut bench)[0].0;
+    let longest = 4 * ELECTION_MAX.0 / HEARTBEAT.0;
+    for expected in [0, 1, 3, 7, 15, 31, 63, 127, 255, 255] {
+        answer(&mut bench, number, 1, 0);
+        let sent = chunks(&mut bench);
+        answer(&mut bench, sent[0].0, 0, 0);
+        if expected > 0 {
+            // The follower stages a chunk that was still in flight.
+            answer(&mut bench, sent[0].0, 0, 0b100);
+        }
+        let mut beats = 0;
+        number = loop {
+            if let Some((number, _)) = chunks(&mut bench).first() {
+                break *number;
+            }
+            assert!(beats < longest, "it is never sent again");
+            bench.raft.tick(HEARTBEAT);
+            beats += 1;
+        };
+        assert_eq!(beats, longest.min(expected));
+    }
+}
+
+#[test]
 fn each_piece_names_the_address_that_the_configuration_has() {
     let address = |id: NodeId| Address::new(&id.0.to_le_bytes()).unwrap();
     let members = [ONE, TWO, THREE].map(|id| Member {

@@ -125,9 +125,7 @@ impl Disk {
             // Unwritten bytes do not read as zeros.
             self.staged = Some((name, vec![0xa5; name.length as usize]));
         }
-        // A long snapshot would otherwise be resent until the run has too many events.
-        let may_damage = self.habits.damaging > 0 && self.counts.damaged < 10_000;
-        let is_damaged = may_damage && self.chance_of(self.habits.damaging);
+        let is_damaged = self.habits.damaging > 0 && self.chance_of(self.habits.damaging);
         let Some((_, contents)) = &mut self.staged else { return Ok(false) };
         let from = offset as usize;
         match contents.get_mut(from..from + bytes.len()) {
