@@ -1,9 +1,9 @@
 //! Lets a founder that has lost its directory hear its cluster while it listens.
 //!
 //! Heartbeats and campaigns usually do that. But a follower with a long election timeout is silent for
-//! longer than a blank node listens, as is a candidate whose disk is slow to store its vote. A leader
-//! tries a silent member's addresses only in turn. A beacon fills those gaps. It is a pre-vote for term
-//! zero, which every version refuses without effect.
+//! longer than a blank node listens, as is a candidate whose disk is slow to store its vote. A server
+//! that never leads does not campaign at all, and a leader tries a silent member's addresses only in turn.
+//! A beacon fills those gaps. It is a pre-vote for term zero, which every version refuses without effect.
 
 use std::net::SocketAddr;
 
@@ -55,7 +55,7 @@ impl Beacons {
         self.due_at = None;
         // Only a cluster that stores its state can outgrow its founders.
         if !node.storage().is_durable()
-            || is_follower && !self.are_elections_slow
+            || is_follower && !self.are_elections_slow && !raft.never_leads()
             || raft.condition() == Condition::Halted
         {
             return Vec::new();
