@@ -11,6 +11,7 @@ use rand_core::SeedableRng as _;
 use rand_xoshiro::Xoshiro256PlusPlus;
 
 use crate::chance::{Chance, mix};
+use crate::excuses;
 use crate::history::{History, Wish};
 use crate::invariants::{Chronicle, Endings, Verdict, ensure};
 use crate::machine::encode_command;
@@ -337,11 +338,9 @@ fn end(
                     records.counts.refused += 1;
                 }
             }
-            // A command refused as too new for some member may still be applied from a duplicate
-            // once all members support it.
             let wish = records.history.operation(operation).wish;
             let may_come = matches!(wish, Wish::Change(change) if change.is_new());
-            if *fate == Fate::NothingHappened && !may_come {
+            if *fate == Fate::NothingHappened && !excuses::REFUSED_LEVEL.covers(may_come) {
                 records.deny(operation);
             }
             Ok(())

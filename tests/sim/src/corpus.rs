@@ -25,6 +25,7 @@ struct Line {
 pub fn play(path: &Path) -> ExitCode {
     match play_all(path) {
         Ok(runs) => {
+            print!("{}", coracle_sim::excuses::ALL.report());
             println!("{runs} seeds that once failed hold");
             ExitCode::SUCCESS
         }

@@ -18,6 +18,8 @@ pub mod describe;
 pub mod dimensions;
 pub mod disk;
 pub mod entries;
+pub mod excuse;
+pub mod excuses;
 pub mod faults;
 pub mod history;
 pub mod host;

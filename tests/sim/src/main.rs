@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
+use coracle_sim::excuses;
 use coracle_sim::picture::{self, Frame};
 use coracle_sim::run::Trace;
 use coracle_sim::script::{Played, Ran, Script, reference};
@@ -64,12 +65,23 @@ struct Arguments {
     /// Print the commands of scenarios.
     #[arg(long, conflicts_with_all = ["seed", "seeds", "start", "script"])]
     commands: bool,
+    /// Judge without these excuses; `tests/sim/EXCUSES.md` has their names.
+    #[arg(long, value_name = "EXCUSE", value_delimiter = ',',
+        value_parser = |name: &str| excuses::ALL.deny(name))]
+    deny: Vec<String>,
+    /// Rewrite this simulator's table in `tests/sim/EXCUSES.md`.
+    #[arg(long, exclusive = true)]
+    write_excuses: bool,
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if arguments.commands {
         print!("{}", reference());
+        return ExitCode::SUCCESS;
+    }
+    if arguments.write_excuses {
+        excuses::ALL.write_page().expect("the page can be written");
         return ExitCode::SUCCESS;
     }
     if let Some(picture) = &arguments.picture {

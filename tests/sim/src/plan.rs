@@ -28,6 +28,7 @@ use coracle::{ClusterId, Lease, NodeId, Ticks, Timing};
 use crate::chance::Chance;
 use crate::dimensions::{Choice, Dimension, Telling};
 use crate::disk::Habits;
+use crate::excuses;
 use crate::faults::{Phase, phases, quiet};
 use crate::network::{NODES, Weather};
 use crate::queue::Micros;
@@ -341,8 +342,8 @@ impl Plan {
 
     /// The window must fit a round trip's worth of commands, or a new member never catches up.
     fn with_window_for_load(mut self) -> Self {
-        if self.has_load {
-            self.window_bytes = self.window_bytes.max(4096);
+        if excuses::LIGHTER_LOAD.covers(self.has_load && self.window_bytes < 4096) {
+            self.window_bytes = 4096;
         }
         self
     }

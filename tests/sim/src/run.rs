@@ -30,6 +30,7 @@ use crate::clients::{Client, Records};
 use crate::describe::describe;
 use crate::dimensions::Choice;
 use crate::disk::{News, Shared, Witness};
+use crate::excuses;
 use crate::faults::{Trouble, Victim};
 use crate::history::History;
 use crate::host::{Arrived, Host};
@@ -399,7 +400,7 @@ impl Run {
                 format!("operation {} took effect, although it was denied", operation.0)
             })?;
         }
-        if self.chronicle.worlds() > 1 {
+        if excuses::HALTED_CLUSTER.covers(self.chronicle.worlds() > 1) {
             // A new epoch loses the effects of the old one, and clients are notified of that.
             self.counts.add("runs with more than one world", 1);
             return Ok(());
@@ -428,10 +429,7 @@ impl Run {
         match (from, to) {
             (Address::Client(_), _) | (_, Address::Client(_)) if self.is_silent => Ok(()),
             (_, LEFTOVER) => self.ask_leftover(&arrived),
-            // Replays by the adversary would make a cut link flap, which is more than one failure.
-            _ if self.plan.fails_singly && self.plan.is_sealed && self.network.is_cut(from, to) => {
-                Ok(())
-            }
+            _ if self.is_sealed_cut(from, to) => Ok(()),
             (_, Address::Node(node)) => {
                 let host = &mut self.hosts[node];
                 if host.peer.is_none() {

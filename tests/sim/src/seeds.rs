@@ -10,10 +10,10 @@ use clap::Args;
 use coracle_sim::batch::{AtFailure, Batch, run_all};
 use coracle_sim::invariants::{Violation, name};
 use coracle_sim::plan::Plan;
-use coracle_sim::rare;
 use coracle_sim::run::{Outcome, Trace, run_plan};
 use coracle_sim::script::search;
 use coracle_sim::shrink::{Small, shrink};
+use coracle_sim::{excuses, rare};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::choose::Wishes;
@@ -166,7 +166,7 @@ impl One {
 impl fmt::Display for One {
     /// Formats the options as on the command line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "--seed {}{}", self.number(), self.wishes)?;
+        write!(f, "--seed {}{}{}", self.number(), self.wishes, excuses::ALL.denials())?;
         if let Some(omit) = &self.omit {
             write!(f, " --omit {omit}")?;
         }
@@ -203,7 +203,7 @@ pub fn many((start, seeds): (u64, u64), wishes: &Wishes, keep_going: bool) -> Ex
     bar.finish_and_clear();
     let seconds = begin.elapsed().as_secs_f64();
     let Batch { runs, hash, events, counts, failures } = batch;
-    print!("{counts}");
+    print!("{counts}\n{}", excuses::ALL.report());
     println!(
         "{runs} seeds from {start} on in {seconds:.1} s ({:.0} seeds/s, {:.0} events each), \
          hash {hash:016x}",

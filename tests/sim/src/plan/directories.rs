@@ -2,6 +2,7 @@
 
 use super::Plan;
 use crate::dimensions::{Choice, Dimension};
+use crate::excuses;
 use crate::faults::{Trouble, Victim};
 use crate::queue::Micros;
 
@@ -10,11 +11,11 @@ impl Plan {
     /// when their nodes report removal.
     pub(super) fn with_wrong_directories(mut self, choice: &Choice) -> Self {
         let is_sound = self.founders > 2 && !self.disk.habits.is_memory && !self.is_forgetful;
-        // An entry shown to a witness might exist only in the wrong directory, and the cluster
-        // would wait for it.
-        let is_sound = is_sound && self.witnesses.is_empty();
         let drawn = choice.draws(Dimension::Directories, self.seed);
         let Some(mut chance) = drawn.filter(|_| is_sound && !self.is_operated) else { return self };
+        if excuses::WITNESSED_COPY.covers(!self.witnesses.is_empty()) {
+            return self;
+        }
         let chance = &mut chance;
         self.heeds_removal = true;
         for phase in &mut self.phases {

@@ -3,6 +3,7 @@
 use super::Plan;
 use crate::chance::Chance;
 use crate::dimensions::{Choice, Dimension};
+use crate::excuses;
 use crate::network::Weather;
 use crate::queue::Micros;
 
@@ -24,8 +25,9 @@ impl Plan {
         let drawn = choice.draws(Dimension::SlowLinks, self.seed).filter(|_| may_be_slow);
         let Some(mut chance) = drawn else { return self };
         let chance = &mut chance;
-        // The window must fit a round trip's worth of commands, or followers never catch up.
-        self.window_bytes = self.window_bytes.max(4096);
+        if excuses::LIGHTER_LOAD.covers(self.window_bytes < 4096) {
+            self.window_bytes = 4096;
+        }
         for phase in 0..self.phases.len() {
             let round_trip = self.round_trip(choice, chance);
             let phase = &mut self.phases[phase];

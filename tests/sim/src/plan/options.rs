@@ -5,6 +5,7 @@ use coracle::{Lease, TableLimits, Ticks};
 use super::{Plan, Tables};
 use crate::chance::Chance;
 use crate::dimensions::{Choice, Dimension};
+use crate::excuses;
 
 /// The options of one life of a node. Timeouts and sizes have dimensions of their own.
 #[derive(Clone, Copy, Debug)]
@@ -41,8 +42,7 @@ impl Plan {
     }
 
     fn own(&self, node: usize, chance: &mut Chance) -> Own {
-        // The window must fit a round trip's worth of commands, or followers never catch up.
-        let is_busy = self.has_load || self.slowness.longest.0 > 0;
+        let is_busy = excuses::LIGHTER_LOAD.covers(self.has_load || self.slowness.longest.0 > 0);
         let windows: &[usize] = if is_busy { &[4096, 65536] } else { &[1, 64, 512, 4096, 65536] };
         let chunks: &[u16] = if self.ballast > 0 { &[64, 256] } else { &[1, 4, 256] };
         // Only runs with large tables must serve all clients in the end.
@@ -60,7 +60,8 @@ impl Plan {
                 (self.timing.heartbeat.0 / chance.pick(&[1, 10, u64::MAX])).max(1),
             ),
             // Clearing this takes a restart, which a node without a disk does not survive.
-            never_leads: chance.permille(100) && !self.disk.habits.is_memory,
+            never_leads: chance.permille(100)
+                && !excuses::NEVER_LEAD.covers(self.disk.habits.is_memory),
         }
     }
 

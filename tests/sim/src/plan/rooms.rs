@@ -3,6 +3,7 @@
 
 use super::Plan;
 use crate::dimensions::{Choice, Dimension};
+use crate::excuses;
 use crate::faults::{Trouble, victim};
 use crate::queue::Micros;
 
@@ -19,7 +20,8 @@ impl Plan {
 
     /// Leases depend on running clocks, so runs with leases have no sleep.
     pub(super) fn with_sleep(mut self, choice: &Choice) -> Self {
-        let drawn = choice.draws(Dimension::Sleep, self.seed).filter(|_| self.lease.is_none());
+        let drawn = choice.draws(Dimension::Sleep, self.seed);
+        let drawn = drawn.filter(|_| !excuses::LEASE_CLOCKS.covers(self.lease.is_some()));
         let Some(mut chance) = drawn else { return self };
         let chance = &mut chance;
         let (nodes, election) = (self.nodes(), self.election().0);

@@ -8,6 +8,7 @@ use coracle::{Condition, EntryKind, Epoch, Index, RoleName, Term};
 
 use super::{Event, Outcome, Run, outgrow, rollback};
 use crate::clock::TRUE_RATE;
+use crate::excuses;
 use crate::invariants::{Verdict, ensure};
 use crate::network::{Filters, Partition};
 use crate::peer::Peer;
@@ -121,7 +122,7 @@ impl Run {
 
     /// Changes the links' round trip, which is the last disruption.
     pub(super) fn on_turn(&mut self) -> Verdict {
-        let may_fail = self.has_gone_beyond || self.is_divided();
+        let may_fail = excuses::HALTED_CLUSTER.covers(self.has_gone_beyond) || self.is_divided();
         if !may_fail && self.extends_election(|| Event::Turn) {
             return Ok(());
         }
@@ -146,7 +147,8 @@ impl Run {
     /// The time allowed for electing a leader. Sealed processes must first complete a handshake,
     /// which matters on slow links.
     fn election_time(&self) -> Micros {
-        let must_meet = self.plan.is_sealed && self.plan.slowness.longest > Micros(0);
+        let is_slow = self.plan.slowness.longest > Micros(0);
+        let must_meet = excuses::SLOW_LINKS.covers(self.plan.is_sealed && is_slow);
         self.plan.pace().times(if must_meet { 2 * LEADER_WITHIN } else { LEADER_WITHIN })
     }
 
@@ -197,7 +199,8 @@ impl Run {
         let mut slow = slow.filter_map(|(_, host)| Some(host.peer.as_ref()?.raft()));
         let is_waiting = slow.any(|it| it.role() == RoleName::Candidate && it.term() <= calm.term);
         let due = calm.began.plus(self.plan.election().times(3 * 8)).plus(self.election_time());
-        let waits = is_waiting && self.leader().is_none() && self.queue.now() < due;
+        let is_early = self.leader().is_none() && self.queue.now() < due;
+        let waits = excuses::PATIENT_CANDIDATE.covers(is_waiting && is_early);
         if waits {
             self.queue.put_at(due, then);
         }
@@ -209,7 +212,7 @@ impl Run {
     fn waits_for_new_address(&mut self, then: Event) -> bool {
         let Some(calm) = self.calm.filter(|it| it.misled_at > it.began) else { return false };
         let due = calm.misled_at.plus(self.election_time());
-        let waits = self.leader().is_none() && self.queue.now() < due;
+        let waits = excuses::OLD_ADDRESS.covers(self.leader().is_none() && self.queue.now() < due);
         if waits {
             self.queue.put_at(due, then);
         }
@@ -222,10 +225,10 @@ impl Run {
     fn waits_for_next_leader(&mut self, then: Event) -> bool {
         let (span, is_led) = (self.plan.pace().times(NEXT_LEADER_WITHIN), self.leader().is_some());
         let Some(calm) = self.calm.as_mut().filter(|_| !is_led) else { return false };
-        let waits = self.queue.now().since(calm.followed_at) < span && calm.waits < MOST_WAITS;
+        let is_recent = self.queue.now().since(calm.followed_at) < span;
+        let waits = excuses::DEPOSED_LEADER.covers(is_recent && calm.waits < MOST_WAITS);
         if waits {
             calm.waits += 1;
-            self.counts.add("looks for a leader when one was just lost", 1);
             self.queue.put_in(span, then);
         }
         waits
@@ -244,12 +247,10 @@ impl Run {
     /// cannot rule them out, and one costs as many round trips as an election is allowed.
     fn retries_split_vote(&mut self, then: Event) -> bool {
         let is_due = self.leader().is_none();
-        let Some(calm) = self.calm.as_mut().filter(|it| is_due && it.has_split && !it.has_retried)
-        else {
-            return false;
-        };
+        let may_retry =
+            |it: &&mut Calm| excuses::SPLIT_VOTE.covers(is_due && it.has_split && !it.has_retried);
+        let Some(calm) = self.calm.as_mut().filter(may_retry) else { return false };
         calm.has_retried = true;
-        self.counts.add("looks for a leader after a split vote", 1);
         self.queue.put_in(self.election_time(), then);
         true
     }
@@ -272,10 +273,13 @@ impl Run {
         // A link that reorders may let only one append per round trip take effect.
         let is_catching_up = has_slow_links && self.has_lagging_server_advanced();
         let is_gaining = has_slow_links && self.has_recruit_gained();
-        let may_wait =
-            is_stuck && (self.has_transfer_advanced() || was_slow || is_catching_up) || is_gaining;
+        let advances = is_stuck && (self.has_transfer_advanced() || is_catching_up) || is_gaining;
+        let may_wait = || {
+            excuses::CATCHING_UP.covers(advances)
+                || excuses::PATIENT_LEADER.covers(is_stuck && was_slow)
+        };
         let most = if is_catching_up || is_gaining { MOST_LOOKS } else { MOST_WAITS };
-        if let Some(calm) = self.calm.as_mut().filter(|it| may_wait && it.loads < most) {
+        if let Some(calm) = self.calm.as_mut().filter(|it| it.loads < most && may_wait()) {
             calm.loads += 1;
             self.expect_silence();
             return Ok(());
@@ -320,9 +324,9 @@ impl Run {
         let is_waiting = self.clients.iter().any(crate::clients::Client::is_waiting);
         if let Some(calm) = self.calm.as_mut().filter(|_| is_slow && is_waiting)
             && calm.tours < if is_sending { MOST_LOOKS } else { MOST_TOURS }
+            && excuses::TOURING_CLIENT.covers(true)
         {
             calm.tours += 1;
-            self.counts.add("looks at clients that still looked for the leader", 1);
             self.queue.put_in(self.plan.pace().times(TOUR), Event::Silence);
             return Ok(());
         }
@@ -349,16 +353,14 @@ impl Run {
         self.expect_silence();
         self.committed_before = self.committed();
         let leader = self.leader();
-        if leader.is_none() && self.has_gone_beyond {
+        if leader.is_none() && excuses::HALTED_CLUSTER.covers(self.has_gone_beyond) {
             return self.begin_anew();
         }
         if self.is_divided() {
             self.counts.add("first starts that were divided", 1);
             return Ok(());
         }
-        // A removed leader's handover takes further round trips; the final check covers it.
-        let may_change = self.plan.is_operated && self.plan.slowness.longest > Micros(0);
-        ensure(12, leader.is_some() || may_change, || {
+        ensure(12, leader.is_some(), || {
             format!("{LEADER_WITHIN} election time-outs after the faults nobody leads")
         })
     }
@@ -368,15 +370,16 @@ impl Run {
         self.note_states();
         let waiting = self.clients.iter().filter(|client| client.is_waiting()).count();
         self.counts.add("clients that were never answered", waiting as u64);
-        let has_lost = self.has_lost();
-        let is_roomy = self.plan.tables == Tables::Roomy;
-        // A level needs every member, and a hung one cannot report that it was upgraded.
         let mut upgraded = self.plan.levels.iter().flat_map(|levels| &levels.old);
         let awaits_level =
             !self.records.endings.has_begun && upgraded.any(|(node, _)| self.hung == Some(*node));
-        let is_excused =
-            has_lost || !is_roomy || self.is_divided() || awaits_level || self.is_reserve_spent();
-        ensure(12, waiting == 0 || is_excused, || {
+        let is_excused = || {
+            self.is_divided()
+                || self.is_reserve_spent()
+                || excuses::AWAITED_LEVEL.covers(awaits_level)
+                || excuses::EVICTED_CLIENT.covers(self.plan.tables != Tables::Roomy)
+        };
+        ensure(12, waiting == 0 || is_excused(), || {
             format!("{waiting} clients wait for an answer although all is well")
         })
     }
@@ -410,10 +413,7 @@ impl Run {
         let Some(calm) = &mut self.calm else { return false };
         let is_coming_on = is_behind && taken > calm.seen && calm.looks < MOST_LOOKS;
         (calm.seen, calm.looks) = (taken, calm.looks + 1);
-        if is_coming_on {
-            self.counts.add("looks at who was still coming on in the end", 1);
-        }
-        is_coming_on
+        excuses::CATCHING_UP.covers(is_coming_on)
     }
 
     pub(super) fn note_states(&self) {
@@ -438,7 +438,6 @@ impl Run {
             return Ok(());
         }
         if self.is_reserve_spent() {
-            self.counts.add("logs that first entries have filled for good", 1);
             return Ok(());
         }
         let Some(leader) = self.leader() else {
@@ -483,7 +482,8 @@ impl Run {
         self.counts.add("nodes that are no members in the end", strangers);
         self.counts.add("nodes in a first start of their own in the end", strays);
         let comes_in = self.has_lost() || self.plan.is_first_start;
-        ensure(12, strangers == 0 || !comes_in || self.plan.is_operated, || {
+        let is_out = strangers > 0 && comes_in;
+        ensure(12, !is_out || excuses::OPERATED_STRANGER.covers(self.plan.is_operated), || {
             format!("in the end {strangers} nodes that are new or have lost their disks are out")
         })?;
         if !self.plan.late.is_empty() {
@@ -529,7 +529,7 @@ impl Run {
             && raft.last().term < raft.term()
             && slots.used == slots.bound
             && !(last + 1 - u64::from(slots.bound) / 4..=last).any(is_command)
-            && !has_founders
+            && excuses::SPENT_RESERVE.covers(!has_founders)
     }
 
     /// Whether any node has restarted without its data.
@@ -571,13 +571,15 @@ impl Run {
         let epochs = peers.map(|peer| peer.raft().hard_state().epoch);
         let bound: BTreeSet<_> = epochs.filter(|epoch| *epoch != Epoch(0)).collect();
         let is_unborn = |epoch: &Epoch| self.chronicle.committed(*epoch) == Index::ZERO;
-        self.plan.is_first_start && bound.len() > 1 && bound.iter().all(is_unborn)
+        let is_divided = self.plan.is_first_start && bound.len() > 1 && bound.iter().all(is_unborn);
+        excuses::DIVIDED_START.covers(is_divided)
     }
 
     /// Whether a node is bound to the other of two first starts.
     fn is_elsewhere(&self, peer: &dyn Peer, epoch: Epoch) -> bool {
         let other = peer.raft().hard_state().epoch;
-        self.plan.is_first_start && other != epoch && other != Epoch(0)
+        let is_elsewhere = self.plan.is_first_start && other != epoch && other != Epoch(0);
+        excuses::DIVIDED_START.covers(is_elsewhere)
     }
 
     fn highest_term(&self) -> Term {

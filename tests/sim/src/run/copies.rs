@@ -3,6 +3,7 @@
 use coracle::{EntryId, Member, RoleName};
 
 use super::Run;
+use crate::excuses;
 use crate::invariants::{Verdict, ensure};
 use crate::queue::Micros;
 
@@ -42,13 +43,17 @@ impl Run {
     pub(super) fn relax_options(&mut self) {
         let servers = self.hosts.len() - self.plan.witnesses.len();
         let is_too_many = self.plan.copies.iter().any(|copies| usize::from(*copies) > servers);
-        if self.plan.is_operated || self.plan.is_first_start || self.hung.is_some() || is_too_many {
+        let may_lack =
+            self.plan.is_operated || self.plan.is_first_start || self.hung.is_some() || is_too_many;
+        if excuses::COPIES.covers(may_lack && !self.plan.copies.is_empty()) {
             self.plan.copies.clear();
             let peers = self.hosts.iter_mut().filter_map(|host| host.peer.as_mut());
             peers.for_each(|peer| peer.need_copies(1));
         }
         // A siege takes the leader away, which may be the only willing server.
-        if self.has_willing_leader() && !self.may_be_besieged() {
+        let may_wait = !self.has_willing_leader() || self.may_be_besieged();
+        let is_set = self.plan.options.iter().flatten().any(|own| own.never_leads);
+        if !excuses::NEVER_LEAD.covers(is_set && may_wait) {
             return;
         }
         for node in 0..self.hosts.len() {

@@ -7,6 +7,7 @@ use coracle::{Checksum, Entry, Index, LONG_LEVEL, RoleName};
 
 use super::Run;
 use crate::clock::FINE;
+use crate::excuses;
 use crate::invariants::{Verdict, ensure};
 use crate::machine::{Note, RENEWAL};
 use crate::queue::Micros;
@@ -136,7 +137,8 @@ impl Run {
 
     /// Whether a node's program is too old to join the cluster at its current level.
     pub(super) fn is_outdated(&self, node: usize) -> bool {
-        self.records.endings.has_begun && self.hosts[node].known == 1
+        let is_old = self.records.endings.has_begun && self.hosts[node].known == 1;
+        excuses::REMOVED_OLD_PROGRAM.covers(is_old)
     }
 
     /// Whether a node has the old program and was removed. It may then receive an entry that it
@@ -147,7 +149,7 @@ impl Run {
         let is_named = leader.is_some_and(|leader| {
             leader.raft().configuration().members.iter().any(|member| member.member.id == id)
         });
-        self.hosts[node].known == 1 && !is_named
+        excuses::REMOVED_OLD_PROGRAM.covers(self.hosts[node].known == 1 && !is_named)
     }
 
     /// A node's last index, if this datagram is a renewal.
@@ -189,7 +191,10 @@ impl Run {
     pub(super) fn set_rate(&mut self, node: usize, rate: u64) {
         let most = if self.plan.levels.is_some() { QUICKEST } else { u64::MAX };
         let now = self.queue.now();
-        self.hosts[node].clock.set_fine_rate(now, (rate * FINE).min(most));
+        self.hosts[node].clock.set_fine_rate(
+            now,
+            if excuses::LEASE_CLOCKS.covers(rate * FINE > most) { most } else { rate * FINE },
+        );
     }
 
     /// Checks that values due to expire after the faults stopped have expired.
@@ -197,10 +202,6 @@ impl Run {
         let Some(peer) = self.leader().and_then(|leader| self.hosts[leader].peer.as_ref()) else {
             return Ok(());
         };
-        // Under steady load, a full log may postpone an expiry indefinitely.
-        if self.hung.is_some() || self.plan.has_load {
-            return Ok(());
-        }
         let (now, calm) = (self.queue.now(), self.led_since);
         let endings = &self.records.endings;
         let pace = self.plan.pace();

@@ -4,6 +4,7 @@
 use coracle::{Address, Change, Index, Member, Part};
 
 use super::{Event, Run};
+use crate::excuses;
 use crate::history::Wish;
 use crate::invariants::{Verdict, ensure};
 use crate::queue::Micros;
@@ -11,11 +12,14 @@ use crate::queue::Micros;
 impl Run {
     /// Hangs or fills the leader's disk until the run ends.
     pub(super) fn hang_in_calm(&mut self) {
-        // Forming a cluster needs every node. After a disk loss, two of three may be unavailable
-        // until the new incarnation is promoted.
-        let has_formed = self.committed() > Index::ZERO && self.counts.times("disks lost") == 0;
+        if !self.plan.hangs_in_calm && !self.plan.is_full_in_calm {
+            return;
+        }
+        let has_formed = self.committed() > Index::ZERO;
         let leader = self.leader().unwrap_or(0);
-        if !has_formed || !self.can_be_followed(leader) || !self.are_members_there() {
+        if excuses::NEEDED_DISK.covers(!has_formed || !self.are_members_there())
+            || !self.can_be_followed(leader)
+        {
             return;
         }
         if self.plan.hangs_in_calm {
@@ -69,6 +73,7 @@ impl Run {
         // append per round trip.
         let is_far =
             self.plan.has_load && (self.plan.slowness.longest > Micros(0) || self.plan.ballast > 0);
+        let is_far = excuses::LIGHTER_LOAD.covers(is_far);
         let pause = if is_far { pause.max(self.network.weather.round_trip()) } else { pause };
         // With a quota of one, any snapshot takes a heartbeat. Long commands leave little of the log.
         let own = self.leader().and_then(|it| self.plan.own_of(it, self.hosts[it].life));
@@ -77,6 +82,7 @@ impl Run {
         let is_throttled = self.plan.has_load
             && (self.plan.long_bytes > 0 || is_small)
             && own.is_some_and(|own| own.snapshot_chunks == 1);
+        let is_throttled = excuses::LIGHTER_LOAD.covers(is_throttled);
         let pause = if is_throttled { pause.max(Micros(heartbeat.0 / 2)) } else { pause };
         self.queue.put_in(pause.plus(Micros(1)), Event::Load);
         let Some(leader) = self.leader() else { return Ok(()) };
@@ -117,10 +123,11 @@ impl Run {
 
     /// How many entries the recruits lack, if any has waited too long for its vote.
     pub(super) fn overdue_lag(&self) -> Option<u64> {
-        // If the pace is a round trip, joining and a snapshot each take several.
-        let patience =
-            self.plan.pace().times(if self.plan.slowness.longest > Micros(0) { 15 } else { 5 });
-        self.recruited.filter(|at| self.queue.now().since(*at) > patience)?;
+        let waited = self.queue.now().since(self.recruited?);
+        let is_slow = excuses::SLOW_LINKS.covers(self.plan.slowness.longest > Micros(0));
+        if waited <= self.plan.pace().times(if is_slow { 15 } else { 5 }) {
+            return None;
+        }
         let leader = self.hosts[self.leader()?].peer.as_ref()?.raft();
         let members = &leader.configuration().members;
         // A node that is bound to another first start never follows.
@@ -145,7 +152,7 @@ impl Run {
         let is_saturated = self.network.counts.chunks_squeezed > before;
         let has_waited = leader.is_some_and(|it| it.raft().counters().transfers_awaited > 0);
         let is_flooded = self.plan.logs.iter().any(|log| log.bytes < self.plan.long_bytes);
-        (is_saturated || is_flooded) && has_waited
+        excuses::OUTRUN_SNAPSHOT.covers((is_saturated || is_flooded) && has_waited)
     }
 
     pub(super) fn committed(&self) -> Index {

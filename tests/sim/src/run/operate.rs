@@ -9,6 +9,7 @@ use coracle::{
 
 use super::step::halves;
 use super::{Event, Run};
+use crate::excuses;
 use crate::invariants::{Verdict, ensure};
 use crate::queue::Micros;
 
@@ -172,33 +173,30 @@ impl Run {
     pub(super) fn may_lose(&self, node: usize) -> bool {
         let holds = |place: usize| {
             let hard = self.disks[place].0.borrow().durable().hard;
-            // A witness may know no later members, and would then follow the blank founders.
             let is_sure = !self.plan.is_witness(place) || self.hosts.len() == self.plan.founders;
             place != node && is_sure && hard.is_some_and(|hard| hard.epoch.0 != 0)
         };
         let is_founder = node < self.plan.founders;
-        if is_founder && !(0..self.plan.founders).any(holds) {
+        if excuses::LAST_FOUNDER.covers(is_founder && !(0..self.plan.founders).any(holds)) {
             return false;
         }
-        // The only copy of the first configuration may still be in flight.
         let mut peers = self.hosts.iter().filter_map(|host| host.peer.as_ref());
         let is_unknown = peers.all(|peer| peer.raft().configuration().members.is_empty());
         let holders = (0..self.plan.founders).filter(|place| holds(*place)).count();
-        if is_founder && is_unknown && 2 * holders <= self.plan.founders {
+        let is_rare = 2 * holders <= self.plan.founders;
+        if excuses::FIRST_CONFIGURATION.covers(is_founder && is_unknown && is_rare) {
             return false;
         }
         self.hosts.iter().all(|host| {
-            let Some(peer) = &host.peer else { return false };
+            let Some(peer) = &host.peer else { return !excuses::LOST_MAJORITY.covers(true) };
             let epoch = peer.raft().hard_state().epoch;
             let configuration = peer.raft().configuration();
             let id = self.plan.ids[node];
-            // A recruit may be promoted after it has already lost its disk.
             let is_recruit = |it: &coracle::Member| it.member.id == id && it.part == Part::Recruit;
-            let halves = halves(configuration);
-            !configuration.members.iter().any(is_recruit)
-                && halves
-                    .iter()
-                    .all(|half| half.is_empty() || self.has_quorum(half, epoch, Some(node)))
+            let needs_it =
+                |half: &Vec<_>| !half.is_empty() && !self.has_quorum(half, epoch, Some(node));
+            !excuses::LOST_MAJORITY.covers(halves(configuration).iter().any(needs_it))
+                && !excuses::RECRUIT_DISK.covers(configuration.members.iter().any(is_recruit))
         })
     }
 

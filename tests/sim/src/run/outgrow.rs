@@ -5,6 +5,7 @@
 use coracle::{Address, Change, Part};
 
 use super::{Event, Run};
+use crate::excuses;
 use crate::invariants::{Verdict, ensure};
 use crate::queue::Micros;
 
@@ -40,8 +41,10 @@ impl Run {
                 }
                 Step::Waiting(20)
             }
-            // The leader may refuse a node for its sizes.
             Step::Growing(0) => {
+                ensure(12, excuses::UNGROWN_CLUSTER.covers(true), || {
+                    "the cluster does not outgrow its founders".to_owned()
+                })?;
                 self.await_recovery();
                 return Ok(());
             }

@@ -7,6 +7,7 @@ use super::{Event, Run};
 use crate::chance::mix_bytes;
 use crate::clients::LEFTOVER;
 use crate::describe::describe;
+use crate::excuses;
 use crate::host::Arrived;
 use crate::invariants::Violation;
 use crate::network::{Address, Passage};
@@ -30,10 +31,15 @@ impl Run {
         }
     }
 
+    /// Whether the adversary must not carry a datagram across this cut.
+    pub(super) fn is_sealed_cut(&self, from: Address, to: Address) -> bool {
+        let is_single = self.plan.fails_singly && self.plan.is_sealed;
+        excuses::SEALED_CUT.covers(is_single && self.network.is_cut(from, to))
+    }
+
     /// Sends a sealed datagram, unless the adversary withholds it.
     fn leave(&mut self, from: Address, way: Way, leaving: &Leaving) {
-        // The adversary could carry it across the cut, making the link flap: more than one failure.
-        if self.plan.fails_singly && self.network.is_cut(from, leaving.to) {
+        if self.is_sealed_cut(from, leaving.to) {
             return;
         }
         let Some(sealed) = &mut self.sealed else { return };

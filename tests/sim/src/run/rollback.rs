@@ -7,6 +7,7 @@ use coracle::{Index, Term};
 
 use super::{Event, Run};
 use crate::disk::Durable;
+use crate::excuses;
 use crate::history::Wish;
 use crate::invariants::{Verdict, Violation, ensure};
 use crate::machine::Change;
@@ -59,7 +60,7 @@ impl Run {
             members.any(|it| it.member.id == self.plan.ids[node])
         };
         self.restored.is_some_and(|node| lacks(node) && is_member(node))
-            && self.leading_term() == Some(term)
+            && !excuses::HIDDEN_ROLLBACK.covers(self.leading_term() != Some(term))
     }
 
     /// Handles the stop of the restored node.
@@ -73,8 +74,10 @@ impl Run {
     fn take_image(&mut self) -> Option<Step> {
         let node = self.lookout.chance.place(self.hosts.len());
         let image = self.disks[node].0.borrow().durable().clone();
-        let follows = self.leader() != Some(node) && self.leading_term() == Some(image.hard?.term);
-        let is_fit = follows && self.is_led_steadily() && !self.plan.is_witness(node);
+        let is_fit = self.leading_term() == Some(image.hard?.term)
+            && self.is_led_steadily()
+            && !self.plan.is_witness(node)
+            && !excuses::RESTORED_LEADER.covers(self.leader() == Some(node));
         is_fit.then(|| Step::Imaged(node, Box::new(image)))
     }
 
@@ -86,15 +89,18 @@ impl Run {
         image: Box<Durable>,
         left: u32,
     ) -> Result<(Step, u32), Violation> {
-        // A vote of a later term would be forgotten undetectably.
-        let term = self.leading_term().filter(|term| image.hard.is_some_and(|it| it.term == *term));
+        let is_later = |term: Term| image.hard.is_none_or(|it| it.term != term);
+        let term = self.leading_term().filter(|it| !excuses::HIDDEN_ROLLBACK.covers(is_later(*it)));
         let (Some(term), Some(leader)) = (term, self.leader()) else {
             return Ok((Step::Waiting, 0));
         };
         let acknowledged = self.acknowledged(leader, node);
         // An acknowledgement in flight would commit an entry that the follower no longer has.
-        let is_counted = acknowledged >= self.disks[node].0.borrow().durable().end();
-        if acknowledged > image.end() && is_counted && self.may_forget(node) && self.may_lose(node)
+        let is_in_flight = acknowledged < self.disks[node].0.borrow().durable().end();
+        if acknowledged > image.end()
+            && !excuses::HIDDEN_ROLLBACK.covers(is_in_flight)
+            && self.may_forget(node)
+            && self.may_lose(node)
         {
             self.note(|| format!("n{node} goes back to {:?}", image.last()));
             self.fall(node, Micros(0));

@@ -4,6 +4,7 @@
 use coracle::Index;
 
 use super::{Event, Run};
+use crate::excuses;
 use crate::history::Wish;
 use crate::invariants::{Verdict, ensure};
 use crate::machine::Change;
@@ -80,13 +81,14 @@ impl Run {
 
     /// On slow links, an election takes several more round trips.
     fn patience(&self) -> Micros {
-        self.plan.pace().times(if self.plan.slowness.longest > Micros(0) { 2 } else { 1 })
+        let is_slow = excuses::SLOW_LINKS.covers(self.plan.slowness.longest > Micros(0));
+        self.plan.pace().times(if is_slow { 2 } else { 1 })
     }
 
     /// The time within which commands must commit again.
     fn borne_within(&self, kind: Kind) -> u64 {
-        let is_slow = self.plan.has_slow_disks();
-        BORNE_WITHIN + if kind == Kind::Hangs && is_slow { SLOW_DISK_GRACE } else { 0 }
+        let is_slow = kind == Kind::Hangs && self.plan.has_slow_disks();
+        BORNE_WITHIN + if excuses::PATIENT_LEADER.covers(is_slow) { SLOW_DISK_GRACE } else { 0 }
     }
 
     fn fail_one(&mut self) -> Micros {
@@ -140,12 +142,17 @@ impl Run {
         self.failure = Some(failure);
         if since >= pace.times(self.borne_within(failure.kind)) {
             self.counts.add("single failures that were borne", 1);
-            ensure(12, committed > before || self.waits_for_install(failure.kind), || {
-                format!(
-                    "nothing is committed since n{} alone has failed: {:?}",
-                    failure.node, failure.kind
-                )
-            })?;
+            ensure(
+                12,
+                committed > before
+                    || excuses::HUNG_INSTALL.covers(self.waits_for_install(failure.kind)),
+                || {
+                    format!(
+                        "nothing is committed since n{} alone has failed: {:?}",
+                        failure.node, failure.kind
+                    )
+                },
+            )?;
         }
         Ok(left.min(pace))
     }

@@ -12,6 +12,7 @@ use super::{Event, Run};
 use crate::describe::describe;
 use crate::disk::{DiskError, News, Shared};
 use crate::entries::Known;
+use crate::excuses;
 use crate::history::Wish;
 use crate::invariants::{Scene, Sent, Verdict, Violation, ensure};
 use crate::machine::ERRAND;
@@ -446,11 +447,15 @@ impl Run {
         }
         host.syncing = upto;
         let life = host.life;
-        // A slow disk is a fault: timeouts must be well above the duration of a round of votes.
-        let calm = self.calm.map(|_| self.plan.election().0 / 40);
-        let most = self.plan.disk.sync.0.min(calm.unwrap_or(u64::MAX));
-        let span = Micros(self.chance.below(most + 1));
+        let span = self.disk_delay(self.plan.disk.sync);
         self.queue.put_in(span, Event::Sync { node, life, upto });
+    }
+
+    /// Draws the time for a sync, or for the news of it.
+    fn disk_delay(&mut self, longest: Micros) -> Micros {
+        let fast = self.plan.election().0 / 40;
+        let is_capped = excuses::FAST_DISKS.covers(self.calm.is_some() && longest.0 > fast);
+        Micros(self.chance.below(if is_capped { fast } else { longest.0 } + 1))
     }
 
     pub(super) fn on_sync(&mut self, node: usize, life: u32, upto: u64) -> Verdict {
@@ -467,9 +472,7 @@ impl Run {
         let all = self.disks[node].0.borrow_mut().sync(upto);
         self.note(|| format!("the disk of n{node} has done {} things more", all.len()));
         for news in all {
-            let calm = self.calm.map(|_| self.plan.election().0 / 40);
-            let most = self.plan.disk.news.0.min(calm.unwrap_or(u64::MAX));
-            let span = Micros(self.chance.below(most + 1));
+            let span = self.disk_delay(self.plan.disk.news);
             self.queue.put_in(span, Event::News { node, life, news });
         }
         Ok(())

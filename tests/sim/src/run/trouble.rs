@@ -4,6 +4,7 @@ use coracle::Part;
 
 use super::{Event, Run, Trace};
 use crate::clock::{FINE, TRUE_RATE};
+use crate::excuses;
 use crate::faults::{Trouble, Victim};
 use crate::host::Host;
 use crate::hostile::{Target, forge};
@@ -183,10 +184,9 @@ impl Run {
         // In other runs the plan already limits wipes to what the founders tolerate.
         let is_aimed = self.plan.ambushes.iter().any(|ambush| ambush.tactic == Tactic::Wipe);
         let is_careful = self.plan.is_operated || self.plan.is_first_start || is_aimed;
-        // An epoch whose only log is lost is found dead only if answers come within eight election timeouts.
         let is_early =
             is_aimed && self.plan.slowness.longest > Micros(0) && self.chronicle.worlds() == 0;
-        let is_too_much = is_early
+        let is_too_much = excuses::EARLY_LOSS.covers(is_early)
             || is_careful && !self.may_lose(node)
             || self.plan.is_forgetful && !self.may_forget(node)
             || !self.is_spared(node);
@@ -260,7 +260,7 @@ impl Run {
         if self.hosts[node].peer.is_none() {
             return;
         }
-        let may = self.may_forget(node);
+        let may = (self.plan.storm.is_some() || self.plan.is_forgetful) && self.may_forget(node);
         if self.plan.storm == Some(Storm::Borne) && !may {
             // The others cannot spare it.
             self.hosts[node].crash_in = None;
@@ -318,7 +318,8 @@ impl Run {
         };
         let others = self.hosts.iter().enumerate().filter(|(other, _)| *other != node);
         let unready = others.filter(|(_, host)| !is_ready(host)).count();
-        unready < (self.hosts.len() - 1) / 2 && self.is_spared(node)
+        !excuses::LOST_MAJORITY.covers(unready >= (self.hosts.len() - 1) / 2)
+            && self.is_spared(node)
     }
 
     pub(super) fn on_start(&mut self, node: usize, life: u32) -> Verdict {

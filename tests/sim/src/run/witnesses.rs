@@ -5,6 +5,7 @@ use coracle::wire::decode;
 use coracle::{Checksum, EntryId, MemberId, Part};
 
 use super::Run;
+use crate::excuses;
 use crate::invariants::{Verdict, ensure};
 use crate::network::Address;
 
@@ -75,14 +76,15 @@ impl Run {
         };
         let witnesses = self.plan.witnesses.iter().map(|witness| last(*witness));
         let newest = witnesses.chain([last(node)]).max().unwrap_or_default();
-        (0..self.hosts.len()).any(|other| {
+        let has_copy = (0..self.hosts.len()).any(|other| {
             let is_server = other != node && !self.plan.is_witness(other);
             let votes = self.hosts[other].peer.as_ref().is_some_and(|peer| {
                 let named = peer.raft().configuration().find(peer.raft().member());
                 named.is_some_and(|named| named.part == Part::Voter)
             });
             is_server && votes && self.disks[other].0.borrow().durable().last() >= newest
-        })
+        });
+        !excuses::WITNESSED_COPY.covers(!has_copy)
     }
 
     /// Whether another server has stored everything that witnesses were sent, and so can get their
@@ -92,7 +94,8 @@ impl Run {
         let seen = self.plan.witnesses.iter().map(|witness| last(*witness).max(self.shown)).max();
         let mut others =
             (0..self.hosts.len()).filter(|other| *other != node && !self.plan.is_witness(*other));
-        seen.is_none_or(|seen| others.any(|other| last(other) >= seen))
+        let is_only_copy = seen.is_some_and(|seen| others.all(|other| last(other) < seen));
+        !excuses::WITNESSED_COPY.covers(is_only_copy)
     }
 
     /// Records the entry that a datagram shows to a witness, which may get it much later.
