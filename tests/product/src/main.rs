@@ -10,7 +10,7 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use clap::{Parser, ValueEnum};
-use coracle_product::{Choice, Dimension, Trace, locks, run};
+use coracle_product::{Choice, Dimension, Trace, excuses, locks, run};
 
 /// Simulates real members, clients and an operator, and checks what users are promised.
 #[derive(Debug, Parser)]
@@ -40,10 +40,21 @@ struct Arguments {
     /// Play failovers of `coracle hold` instead, and print how long they take.
     #[arg(long, conflicts_with_all = ["with", "without"])]
     locks: bool,
+    /// Judge without these excuses; `tests/sim/EXCUSES.md` has their names.
+    #[arg(long, value_name = "EXCUSE", value_delimiter = ',',
+        value_parser = |name: &str| excuses::ALL.deny(name))]
+    deny: Vec<String>,
+    /// Rewrite this simulator's table in `tests/sim/EXCUSES.md`.
+    #[arg(long, exclusive = true)]
+    write_excuses: bool,
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    if arguments.write_excuses {
+        excuses::ALL.write_page().expect("the page can be written");
+        return ExitCode::SUCCESS;
+    }
     let (first, count) =
         arguments.seed.map_or((arguments.start, arguments.seeds), |seed| (seed, 1));
     let choice = Choice { with: arguments.with.clone(), without: arguments.without.clone() };
@@ -63,6 +74,8 @@ fn main() -> ExitCode {
     });
     if arguments.locks {
         print!("{}", failovers.lock().expect("no panic"));
+    } else {
+        print!("{}", excuses::ALL.report());
     }
     let seconds = began.elapsed().as_secs_f64();
     println!("{count} seeds, {failed} failed, {} events, {seconds:.1} s", events.into_inner());
@@ -78,7 +91,8 @@ impl Arguments {
             if names.is_empty() { String::new() } else { format!(" {option} {}", names.join(",")) }
         };
         let locks = if self.locks { " --locks" } else { "" };
-        format!("{locks}{}{}", list("--with", &self.with), list("--without", &self.without))
+        let (with, without) = (list("--with", &self.with), list("--without", &self.without));
+        format!("{locks}{with}{without}{}", excuses::ALL.denials())
     }
 }
 

@@ -96,6 +96,12 @@ pub enum Dimension {
     Ledger,
     /// Members apply one command per round, as they do when commands are slow.
     SlowCommands,
+    /// A member starts with an empty directory, and later with its own again.
+    Directories,
+    /// A server has `--never-lead` from the start, whatever else happens.
+    NeverLead,
+    /// A leader is cut off while it adds a member.
+    FailedAdds,
 }
 
 /// Dimensions that all runs have, and those that none has. The seed decides the rest.
@@ -129,7 +135,8 @@ impl Dimension {
             Self::Profiles | Self::SlowDisks | Self::Upgrades | Self::Recoveries => 150,
             Self::Takeovers | Self::Roles | Self::Disasters | Self::Backups => 250,
             Self::SlowStarts | Self::Outgrowth | Self::Reluctance | Self::Ledger => 250,
-            Self::SlowCommands => 200,
+            Self::Directories | Self::NeverLead => 250,
+            Self::SlowCommands | Self::FailedAdds => 200,
             Self::LargeStores | Self::LongElections | Self::Retuning => 50,
         }
     }

@@ -4,6 +4,7 @@ mod addresses;
 mod backups;
 mod copies;
 mod counters;
+mod directories;
 mod disasters;
 mod founders;
 mod handovers;
@@ -11,6 +12,7 @@ mod load;
 mod operator;
 mod outages;
 mod probe;
+mod reluctance;
 mod retuning;
 mod roles;
 mod samples;
@@ -29,6 +31,7 @@ use coracle_devices::chance::Chance;
 use coracle_server::Keyring;
 use coracle_store::Client;
 
+use crate::excuses;
 use crate::plan::{Choice, Dimension, Plan};
 use coracle_world::clock::micros;
 use coracle_world::task::TaskId;
@@ -61,6 +64,10 @@ pub(crate) struct Run {
     healthy_since: Cell<Option<Duration>>,
     /// When members were stopped or handed over while a majority was healthy.
     failovers: RefCell<Vec<Range<Duration>>>,
+    /// The members that have failed until the next repair, although they may run.
+    failed: RefCell<Vec<u32>>,
+    /// The members that have got an earlier copy of their directory.
+    restored: RefCell<Vec<u32>>,
     /// Whether a new epoch is expected.
     may_lose_data: Cell<bool>,
     /// The last cluster that a founder has formed while it was cut off.
@@ -113,6 +120,10 @@ const EPISODES: &[(Dimension, Episode)] = &[
     (Dimension::Retuning, retuning::episode),
     (Dimension::Retuning, retuning::episode),
     (Dimension::Reluctance, handovers::episode),
+    (Dimension::Directories, directories::episode),
+    (Dimension::Directories, directories::episode),
+    (Dimension::NeverLead, reluctance::episode),
+    (Dimension::FailedAdds, roles::fail_to_add),
 ];
 
 /// Plays the run of a seed.
@@ -163,6 +174,8 @@ impl Run {
             keys,
             healthy_since: Cell::new(Some(Duration::ZERO)),
             failovers: RefCell::default(),
+            failed: RefCell::default(),
+            restored: RefCell::default(),
             may_lose_data: Cell::new(false),
             second_cluster: Cell::new(None),
             rebuilds: Cell::new(0),
@@ -197,7 +210,7 @@ impl Run {
         self.await_no_warnings();
         let history = self.history.borrow().clone();
         history.check().unwrap_or_else(|why| self.sim.fail(why));
-        if history.epochs().len() > 1 && !self.may_lose_data.get() {
+        if history.epochs().len() > 1 && !excuses::HALTED_CLUSTER.covers(self.may_lose_data.get()) {
             self.sim.fail("the cluster formed again, though a majority kept its data");
         }
     }
@@ -232,6 +245,7 @@ impl Run {
         let is_old = self.plan.has(Dimension::Upgrades);
         let is_first_start = self.plan.has(Dimension::FirstStart) && self.plan.spec.has_disk;
         let ids: Vec<u32> = (1..=servers + witnesses).collect();
+        let reluctant = self.draw_reluctant();
         for id in &ids {
             let program = match (*id > servers, is_old) {
                 (true, _) => Program::Witness,
@@ -239,7 +253,8 @@ impl Run {
                 (false, false) => Program::Store,
             };
             let entry = Entry::Forms { peers: ids.clone(), is_first_start };
-            self.sim.install(Spec { program, entry, ..self.spec(&[FIRST_KEY]) });
+            let never_leads = reluctant == Some(*id);
+            self.sim.install(Spec { program, entry, never_leads, ..self.spec(&[FIRST_KEY]) });
         }
         self.members.replace(ids);
         for id in self.shuffled(self.members()) {
@@ -258,6 +273,7 @@ impl Run {
             |it: Status| ![leader.epoch, Epoch(0)].contains(&it.epoch) && it.commit.0 == 0;
         let mut rivals = self.members();
         rivals.retain(|id| leader.commit.0 > 0 && self.sim.status(*id).is_some_and(has_lost));
+        rivals.retain(|_| excuses::LOST_FIRST_START.covers(true));
         for id in &rivals {
             self.sim.kill(*id);
             self.sim.wipe(*id);
@@ -410,7 +426,12 @@ impl Run {
                 Err(error) => error,
             };
             let from = began.max(self.election_possible_at());
-            if self.healthy_since.get().is_some_and(|since| tried > since.max(from) + bound) {
+            let is_past =
+                |span| self.healthy_since.get().is_some_and(|it| tried > it.max(from) + span);
+            if is_past(self.plan.bound() / 2) {
+                self.tend_reluctant(&error);
+            }
+            if is_past(bound) {
                 self.sim.fail(format!(
                     "a majority is healthy, but {what} fails for {bound:?}: {error}"
                 ));
@@ -427,8 +448,14 @@ impl Run {
     /// the election. Several failovers share that wait.
     fn expect_failover(&self) {
         let start = self.sim.now().max(self.election_possible_at());
-        let end = self.sim.last_arrival().max(start) + self.failover();
+        let end = self.last_arrival().max(start) + self.failover();
         self.failovers.borrow_mut().push(start..end);
+    }
+
+    /// When all datagrams that are in flight will have arrived.
+    fn last_arrival(&self) -> Duration {
+        let (last, soon) = (self.sim.last_arrival(), self.sim.now() + self.plan.election());
+        if last <= soon || excuses::LATE_DATAGRAMS.covers(true) { last } else { soon }
     }
 
     /// When the last delayed datagram from before the latest failover arrives.
@@ -438,9 +465,8 @@ impl Run {
 
     /// For how long the cluster has certainly served since `from`, without interruption but for failovers.
     pub fn served_since(&self, from: Duration) -> Duration {
-        let Some(from) =
-            self.healthy_since.get().map(|since| (since + self.plan.bound()).max(from))
-        else {
+        let since = self.healthy_since.get().filter(|_| self.awaited_reluctant().is_none());
+        let Some(from) = since.map(|since| (since + self.plan.bound()).max(from)) else {
             return Duration::ZERO;
         };
         let failovers = self.failovers.borrow();
@@ -458,7 +484,11 @@ impl Run {
     pub fn slow_elections(&self) -> u32 {
         let all = self.members().into_iter().filter_map(|id| self.sim.status(id));
         let term = all.map(|status| status.term.0).max().unwrap_or(0);
-        if self.plan.has(Dimension::SlowDisks) { u32::try_from(term).unwrap_or(0) } else { 0 }
+        if excuses::SLOW_DISKS.covers(self.plan.has(Dimension::SlowDisks)) {
+            u32::try_from(term).unwrap_or(0)
+        } else {
+            0
+        }
     }
 
     /// A number that no other call returns.

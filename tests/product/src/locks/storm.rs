@@ -13,6 +13,7 @@ use coracle_world::clock::any_rate;
 
 use super::holder::{Habits, Holder};
 use super::site::Site;
+use crate::excuses;
 
 impl Site {
     /// Causes random faults for `span`.
@@ -149,7 +150,9 @@ impl Site {
     fn repair(&self, is_late: bool) {
         let is_out = |id: &u32| matches!(self.condition(*id), None | Some(Condition::Halted));
         self.nodes().into_iter().filter(is_out).for_each(|id| self.sim.start(id));
-        if is_late && !self.has_disk && self.sim.leader().is_none() {
+        if excuses::LEADERLESS_LOCKS
+            .covers(is_late && !self.has_disk && self.sim.leader().is_none())
+        {
             self.restarts.update(|count| count + 1);
             self.reboot_all(Duration::ZERO);
             // They need time to form a cluster.

@@ -7,6 +7,7 @@ use coracle_devices::network::NODES;
 use coracle_server::address::encode;
 
 use super::Run;
+use crate::excuses;
 use coracle_world::{Entry, Naming, Spec};
 
 /// A member keeps its directory and gets another address.
@@ -37,18 +38,13 @@ pub(super) fn relocate_running(run: &Rc<Run>) {
 pub(super) fn swap(run: &Rc<Run>) {
     let mut members = run.shuffled(run.members());
     let stays = members.iter().position(|id| run.voters().contains(id) && !run.is_witness(*id));
-    let stays = members.remove(stays.expect("a server votes"));
+    members.remove(stays.expect("a server votes"));
     let ([one, other, ..], true) = (&members[..], run.plan.spec.has_disk) else { return };
     run.set_healthy(false);
     [one, other].iter().for_each(|id| run.sim.stop(**id));
     run.sim.swap_addresses(*one, *other);
-    if run.plan.spec.naming == Naming::Addresses {
-        // A node refuses to listen on what its options give as a peer's address.
+    if excuses::STALE_OPTIONS.covers(run.plan.spec.naming == Naming::Addresses) {
         [one, other].iter().for_each(|id| run.sim.refresh_addresses(**id));
-    }
-    for witness in [one, other].into_iter().filter(|id| run.is_witness(**id)) {
-        // It has no member list, and may never have heard the server that stays.
-        run.sim.join_through(*witness, vec![stays]);
     }
     run.start_staggered(vec![*one, *other]);
 }
@@ -116,7 +112,8 @@ impl Run {
         self.persist_for(3 * self.plan.bound(), "listing a new address", || {
             let listed = self.sim.members_at(self.sim.leader().ok_or("nobody leads")?);
             let is_current = |it: &Member| it.address == encode(self.sim.address(it.member.id.0));
-            let is_done = listed.iter().all(is_current) || listed.len() == 1;
+            let is_done =
+                listed.iter().all(is_current) || excuses::LONE_ADDRESS.covers(listed.len() == 1);
             is_done.then_some(()).ok_or("the old one is listed")
         });
     }

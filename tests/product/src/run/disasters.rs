@@ -7,6 +7,7 @@ use coracle::{Condition, RoleName, Status};
 use super::counters::Counters;
 use super::storm::Severity;
 use super::{Run, operator};
+use crate::excuses;
 
 pub(super) fn episode(run: &Rc<Run>) {
     if run.has_old_member() || !run.plan.spec.has_disk && run.voters().len() == 1 {
@@ -47,13 +48,15 @@ fn recover_stopped(run: &Run) -> u64 {
 /// Without disks, half of the voters or more restart. Returns the last version that must survive.
 fn recover_running(run: &Run) -> u64 {
     let mut left = run.shuffled(run.servers());
+    if run.reluctant().is_some() && run.permille(500) {
+        left.sort_by_key(|id| !run.sim.spec(*id).never_leads);
+    }
     left.truncate(run.voters().len() / 2);
     let lost: Vec<u32> = run.voters().into_iter().filter(|id| !left.contains(id)).collect();
     lost.iter().for_each(|id| run.sim.crash(*id));
     run.sim.heal();
-    let last_arrival = run.sim.last_arrival();
-    // With `--on-halt reset`, survivors drop their data as soon as the others are back.
-    if !run.plan.spec.resets && run.permille(600) {
+    let last_arrival = run.last_arrival();
+    if !excuses::RESET_SURVIVOR.covers(run.plan.spec.resets) && run.permille(600) {
         lost.iter().for_each(|id| run.sim.start(*id));
     }
     run.sim.sleep(run.plan.bound());

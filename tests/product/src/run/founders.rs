@@ -7,6 +7,7 @@ use coracle::{Condition, Epoch, NodeId};
 use coracle_server::address::encode;
 
 use super::{FIRST_KEY, Run, SecondCluster};
+use crate::excuses;
 use coracle_world::{Entry, Exit, Program, Spec};
 
 #[derive(Clone, Copy, Debug)]
@@ -20,10 +21,12 @@ enum Mishap {
 
 /// One server founds the cluster, and the others join it.
 pub(super) fn grow(run: &Run) {
+    let reluctant = run.draw_reluctant();
     for id in 1..=run.plan.servers + run.plan.witnesses {
         let program = if id > run.plan.servers { Program::Witness } else { Program::Store };
         let entry = if id == 1 { ALONE } else { Entry::Joins { via: vec![1], is_voter: true } };
-        run.sim.install(Spec { program, entry, ..run.spec(&[FIRST_KEY]) });
+        let never_leads = reluctant == Some(id);
+        run.sim.install(Spec { program, entry, never_leads, ..run.spec(&[FIRST_KEY]) });
         run.sim.start(id);
         run.members.borrow_mut().push(id);
         run.settle();
@@ -45,16 +48,14 @@ pub(super) fn episode(run: &Rc<Run>) {
     ]);
     run.sim.say(format_args!("founder {id}: {mishap:?}"));
     if run.permille(300) {
-        // Datagrams that a storm has delayed would keep the old address in use.
-        run.sim.sleep(run.sim.last_arrival().saturating_sub(run.sim.now()));
+        run.sim.sleep(run.last_arrival().saturating_sub(run.sim.now()));
         run.expect_failover();
         run.sim.stop(id);
         run.sim.relocate(id);
         run.sim.start(id);
         run.settle();
     }
-    // Only the listed address distinguishes both from a clone or a stray node.
-    if matches!(mishap, Mishap::EarlierCopy | Mishap::Unheard) {
+    if excuses::MOVED_FOUNDER.covers(matches!(mishap, Mishap::EarlierCopy | Mishap::Unheard)) {
         run.persist("listing the founder's address", || {
             let (members, own) = (run.sim.members_at(id), encode(run.sim.address(id)));
             let is_listed = members.iter().any(|it| it.member.id.0 == id && it.address == own);
@@ -68,8 +69,8 @@ pub(super) fn episode(run: &Rc<Run>) {
         run.settle();
     }
     let image = run.sim.image(id);
-    // Only a leader that has seen the later state can tell an earlier copy.
-    let leads = !matches!(mishap, Mishap::EarlierCopy) && run.permille(500);
+    let is_restored = matches!(mishap, Mishap::EarlierCopy);
+    let leads = !excuses::RESTORED_LEADER.covers(is_restored) && run.permille(500);
     let other = run.servers().into_iter().find(|other| *other != id).expect("two servers");
     run.hand_to(if leads { id } else { other });
     run.probe(&run.members());
@@ -116,13 +117,15 @@ fn start_unheard(run: &Run, id: u32, epoch: Epoch) {
     run.sim.start(id);
     // It still hears the datagrams that an earlier storm has delayed.
     let is_leading = || run.sim.status(id).is_some_and(|it| it.commit.0 > 0);
-    let last_arrival = run.sim.last_arrival();
+    let last_arrival = run.last_arrival();
     while !is_leading() && run.sim.now() < last_arrival {
         run.sim.sleep(run.plan.election());
     }
     run.sim.until("the founder leads", is_leading);
     let second = run.sim.status(id).expect("it runs").epoch;
-    let set_end = |end| run.second_cluster.set(Some(SecondCluster { epoch: second, end }));
+    let is_excused = excuses::SECOND_CLUSTER.covers(true);
+    let set_end =
+        |end| run.second_cluster.set(is_excused.then_some(SecondCluster { epoch: second, end }));
     set_end(Duration::MAX);
     run.sim.heal();
     let has_stopped =
@@ -147,8 +150,11 @@ fn check_epoch(run: &Run, id: u32, epoch: Epoch) {
 }
 
 impl Run {
-    /// Transfers leadership to this server.
+    /// Transfers leadership to this server, if it is willing.
     pub(super) fn hand_to(&self, id: u32) {
+        if self.sim.spec(id).never_leads {
+            return;
+        }
         let mut session = self.operator();
         self.persist("a transfer", || match self.sim.leader() {
             Some(leader) if leader == id => Ok(()),

@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use super::Run;
 use super::outages::FOREVER;
+use crate::excuses;
 use crate::plan::Dimension;
 
 pub(super) fn episode(run: &Rc<Run>) {
     if !run.plan.spec.has_disk || run.servers().len() < 3 {
         return;
     }
-    let reluctant = run.pick(&run.servers());
+    let kept = run.reluctant();
+    let reluctant = kept.unwrap_or_else(|| run.pick(&run.servers()));
     restart(run, reluctant, true);
     run.await_all_copies();
-    let Some(leader) = run.sim.leader() else { return restart(run, reluctant, false) };
+    let Some(leader) = run.sim.leader() else { return restart(run, reluctant, kept.is_some()) };
     run.expect_failover();
     match run.between(0, 2) {
         0 => {
@@ -25,19 +27,21 @@ pub(super) fn episode(run: &Rc<Run>) {
         1 => _ = run.persist("a transfer to any successor", || run.operator().transfer(None)),
         _ => {
             run.sim.stop(leader);
-            if run.sim.leader().is_none() && run.plan.has(Dimension::Seals) {
-                // Vote requests that overtake their handshakes are repeated after a heartbeat.
+            if run.sim.leader().is_none()
+                && excuses::SEALED_HANDOVER.covers(run.plan.has(Dimension::Seals))
+            {
                 run.sim.sleep(Duration::from_micros(run.plan.spec.timing.heartbeat.0 * 5 / 4));
             }
-            // A leader waits at most a second for its successor.
-            if run.sim.leader().is_none() && !run.plan.has(Dimension::SlowDisks) {
+            if run.sim.leader().is_none()
+                && !excuses::SLOW_HANDOVER.covers(run.plan.has(Dimension::SlowDisks))
+            {
                 run.sim.fail(format!("node {leader} has stopped without handing over"));
             }
         }
     }
     run.repair();
     run.settle();
-    restart(run, reluctant, false);
+    restart(run, reluctant, kept.is_some());
 }
 
 fn restart(run: &Run, id: u32, never_leads: bool) {

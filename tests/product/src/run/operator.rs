@@ -9,6 +9,7 @@ use coracle_server::{Keyring, Session};
 use coracle_store::{Refusal, StoreError};
 
 use super::Run;
+use crate::excuses;
 use crate::plan::Dimension;
 use crate::run::workload::registers;
 use coracle_world::{Entry, Exit, Program, Spec};
@@ -48,8 +49,7 @@ pub(super) fn change_members(run: &Rc<Run>) {
     for _ in 0..run.between(1, 3) {
         let old = run.pick(&run.members());
         match run.between(0, 4) {
-            // A spare witness may have got its vote, and then needs the servers that there are.
-            0 | 1 if !spare.is_empty() => {}
+            0 | 1 if excuses::SPARE_WITNESS.covers(!spare.is_empty()) => {}
             0 => run.remove(old),
             1 if run.plan.spec.has_disk => {
                 if run.add(run.sim.spec(old).program, true) {
@@ -105,17 +105,18 @@ pub(super) fn rotate_keys(run: &Rc<Run>) {
 /// A follower loses its directory, or gets an earlier copy of it.
 pub(super) fn restore(run: &Rc<Run>) {
     let id = run.pick(&run.members());
-    if !run.plan.spec.has_disk || run.voters().len() < 3 {
+    if !run.plan.spec.has_disk || excuses::LOST_MAJORITY.covers(run.voters().len() < 3) {
         return;
     }
     let image = run.sim.image(id);
     run.probe(&run.members());
     run.settle();
-    if run.sim.leader() == Some(id) {
+    if excuses::RESTORED_LEADER.covers(run.sim.leader() == Some(id)) {
         return;
     }
     run.sim.crash(id);
     if run.permille(500) {
+        run.restored.borrow_mut().push(id);
         run.sim.restore(id, image);
     } else {
         run.wipe(id);
@@ -162,8 +163,7 @@ pub(super) fn rebuild_around(run: &Run, survivor: u32, found: impl FnOnce()) {
         run.wipe(id);
         run.sim.join_through(id, vec![survivor]);
         run.sim.configure(id, |spec| {
-            // Alone, the survivor may have raised the level, and then older programs cannot join.
-            if spec.program == Program::FirstLevel {
+            if excuses::OLD_PROGRAM.covers(spec.program == Program::FirstLevel) {
                 spec.program = Program::Store;
             }
         });
@@ -219,7 +219,7 @@ impl Run {
         let (mut via, entry) = (self.members(), self.sim.spec(id).entry);
         // Without disks the voters are the founders, and each start is one without data.
         let is_founder = matches!(&entry, Entry::Forms { peers, .. } if *peers == via);
-        if self.plan.spec.has_disk && !is_founder {
+        if excuses::STALE_OPTIONS.covers(self.plan.spec.has_disk && !is_founder) {
             via.retain(|other| *other != id);
             self.sim.join_through(id, via);
         }
@@ -251,14 +251,12 @@ impl Run {
         let late = self.sim.now() + self.plan.bound();
         self.persist_for(3 * self.plan.bound(), "adding a member", || {
             if let Some(Exit::Failed(why)) = self.sim.exit(id) {
-                if program != Program::Witness {
+                if !excuses::REFUSED_WITNESS.covers(program == Program::Witness) {
                     self.sim.fail(format!("node {id} has failed: {why}"));
                 }
-                // A witness is refused while it cannot check the version of every member.
                 self.sim.start(id);
                 return Err(why);
             }
-            self.restart_if_dropped(id);
             // A member whose disk hangs keeps answering with an old list.
             let list = if self.sim.now() < late {
                 session.members()
@@ -277,14 +275,6 @@ impl Run {
         true
     }
 
-    /// A new member exits if an election discards its entry. Its log names this remedy.
-    pub(super) fn restart_if_dropped(&self, id: u32) {
-        if self.sim.exit(id) == Some(Exit::Removed) {
-            self.sim.wipe(id);
-            self.sim.start(id);
-        }
-    }
-
     /// Removes a member if the cluster allows that, and waits until it has ended.
     fn remove(&self, id: u32) {
         let is_fixed = !self.plan.spec.has_disk && self.voters().contains(&id);
@@ -296,9 +286,9 @@ impl Run {
         self.dismiss(id);
         self.members.borrow_mut().retain(|other| *other != id);
         self.persist_for(3 * self.plan.bound(), "ending a removed member", || {
-            // After a crash, a node that had stored nothing is a new one, and joins again.
             let listed = self.sim.leader().map(|it| self.sim.members_at(it)).unwrap_or_default();
-            if !has_stored && listed.iter().any(|it| it.member.id == NodeId(id)) {
+            let is_listed = listed.iter().any(|it| it.member.id == NodeId(id));
+            if excuses::REJOINED_NODE.covers(!has_stored && is_listed) {
                 self.dismiss(id);
             }
             match self.sim.exit(id) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use coracle_store::{Change, Client, StoreError};
 
 use super::Run;
+use crate::excuses;
 use crate::plan::Dimension;
 use crate::run::workload::registers;
 
@@ -39,14 +40,14 @@ pub(super) fn majority(run: &Rc<Run>) {
             run.sim.cut(*id);
         }
     }
-    let last_arrival = run.sim.last_arrival();
+    let last_arrival = run.last_arrival();
     run.sim.sleep(run.up_to(run.plan.election()) * run.pick(&[0, 1, 3]));
     let mut client = run.client_of(&run.known(left));
     client.session().limit(Duration::from_millis(run.pick(&[1000, 2000, 5000])));
     let mut outcome = registers::write(run, &mut client, 0, None);
     // A new leader on slow disks checks its quorum only after twice the time of its election.
     if outcome.as_ref().is_err_and(|it| it.to_string().contains("is busy"))
-        && run.plan.has(Dimension::SlowDisks)
+        && excuses::SLOW_DISKS.covers(run.plan.has(Dimension::SlowDisks))
     {
         run.sim.sleep(10 * run.plan.spec.sync);
         outcome = registers::write(run, &mut client, 0, None);
@@ -98,6 +99,7 @@ pub(super) fn full_disks(run: &Rc<Run>) {
     let mut full = run.shuffled(servers);
     full.truncate(run.between(1, 5) as usize);
     full.iter().for_each(|id| run.sim.limit_disk(*id, Some(run.pick(&[0, 3000, 20_000]))));
+    run.failed.replace(full.clone());
     let mut client = run.client_of(&run.voters());
     client.session().limit(run.plan.bound() / 2);
     if 2 * full.len() < run.voters().len() {
@@ -114,8 +116,12 @@ pub(super) fn full_disks(run: &Rc<Run>) {
         // Nothing can expire, so this does not count as service.
         let deadline = run.sim.now() + run.plan.bound();
         while let Err(error) = client.value("filler") {
-            // The manual allows this: no shorter log may get more than half of the votes.
-            if run.voters().len().is_multiple_of(2) && error.to_string().contains("is full") {
+            let is_even = run.voters().len().is_multiple_of(2);
+            let is_reluctant = run.reluctant().is_some_and(|id| full.contains(&id));
+            if error.to_string().contains("is full")
+                && (excuses::EVEN_FULL_DISKS.covers(is_even)
+                    || excuses::NEVER_LEAD.covers(is_reluctant))
+            {
                 break;
             }
             if run.sim.now() > deadline {
@@ -139,7 +145,8 @@ fn fill_unless_full(run: &Run, client: &mut Client) -> Result<(), StoreError> {
     fill(client).or_else(|error| {
         let may_be_slow =
             run.plan.has(Dimension::SlowDisks) && !error.to_string().contains("is full");
-        if may_be_slow && (0..RETRIES).any(|_| fill(client).is_ok()) { Ok(()) } else { Err(error) }
+        let has_room = may_be_slow && (0..RETRIES).any(|_| fill(client).is_ok());
+        if excuses::SLOW_DISKS.covers(has_room) { Ok(()) } else { Err(error) }
     })
 }
 
@@ -147,6 +154,7 @@ impl Run {
     /// Makes these members fail for good, each in its own way.
     pub(super) fn take_down(&self, ids: &[u32]) {
         self.await_all_copies();
+        self.failed.replace(ids.to_vec());
         for id in ids {
             self.expect_failover();
             match self.between(0, 4) {
@@ -163,7 +171,7 @@ impl Run {
     /// A server that a witness stands in for has failed already, and one more would be too many.
     pub(super) fn await_all_copies(&self) {
         let servers = self.servers();
-        if servers == self.voters() {
+        if !excuses::WITNESSED_COPY.covers(servers != self.voters()) {
             return;
         }
         self.sim.until("no witness stands in for a server", || {
@@ -187,6 +195,7 @@ impl Run {
     /// Ends all faults, and starts the members that are down.
     pub(super) fn repair(&self) {
         self.sim.heal();
+        self.failed.take();
         self.members()
             .into_iter()
             .filter(|id| !self.sim.runs(*id))

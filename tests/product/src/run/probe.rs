@@ -6,6 +6,7 @@ use coracle_store::lock::LockStatus;
 use coracle_store::{Change, Client, StoreError};
 
 use super::Run;
+use crate::excuses;
 use crate::plan::Dimension;
 use crate::run::workload::{locks, registers};
 
@@ -53,7 +54,8 @@ impl Run {
     fn awaits_failed_member(&self, healthy: &[u32]) -> bool {
         let upgrade = self.sim.leader().and_then(|id| self.sim.status(id)?.upgrade);
         let awaited = upgrade.filter(|it| it.level == 1).and_then(|it| it.waits_for);
-        self.plan.has(Dimension::Upgrades) && awaited.is_some_and(|id| !healthy.contains(&id.0))
+        let has_failed = awaited.is_some_and(|id| !healthy.contains(&id.0));
+        excuses::AWAITED_LEVEL.covers(self.plan.has(Dimension::Upgrades) && has_failed)
     }
 
     /// Sets a key with a TTL, and waits for both of its events.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use coracle_store::{Change, Client, Found, LeaseId, Life};
 
 use super::Run;
+use crate::excuses;
 
 pub(super) struct Samples {
     records: [(&'static str, Found); 4],
@@ -28,8 +29,7 @@ impl Samples {
     /// Compares the keys with those of the restored cluster, and deletes them.
     pub fn check_restored(self, run: &Run) {
         let mut client = run.patient_client();
-        // After an earlier recovery, an id is a bare index, which does not depend on the epoch.
-        let is_bare = self.lease.0 < self.records[0].1.version;
+        let is_bare = excuses::BARE_LEASE.covers(self.lease.0 < self.records[0].1.version);
         if run.persist("renewing an old lease", || client.renew(self.lease)).is_some() {
             run.sim.fail(format!("{:?} can be renewed after a restore", self.lease));
         }

@@ -4,6 +4,7 @@ use coracle::{Condition, Part, Status};
 use coracle_server::Report;
 
 use super::Run;
+use crate::excuses;
 use crate::plan::Dimension;
 use coracle_world::Exit;
 
@@ -23,7 +24,7 @@ impl Run {
     pub(super) fn await_no_warnings(&self) {
         let is_due = |kind: &str| match kind {
             "disk_slow" => self.plan.has(Dimension::SlowDisks),
-            "old_member" => self.plan.has(Dimension::Upgrades),
+            "old_member" => self.has_old_member(),
             "one_copy" => self.servers().len() == 1,
             _ => false,
         };
@@ -72,11 +73,11 @@ impl Run {
         let leader = self.sim.leader().and_then(|id| self.sim.status(id));
         let Some(leader) = leader.filter(|_| self.may_lose_data.get()) else { return };
         for id in self.members().into_iter().filter(|id| !self.voters().contains(id)) {
-            // One that was still blank has noticed, and ended.
-            self.restart_if_dropped(id);
             let is_stray =
                 |it: Status| it.epoch != leader.epoch && it.condition != Condition::Blank;
-            if self.sim.status(id).is_some_and(is_stray) {
+            let has_ended = !self.plan.spec.has_disk && self.sim.exit(id) == Some(Exit::Removed);
+            if excuses::STRAY_LEARNER.covers(has_ended || self.sim.status(id).is_some_and(is_stray))
+            {
                 self.sim.start(id);
             }
         }
@@ -87,7 +88,7 @@ impl Run {
         let is_halted =
             |id: &u32| self.sim.status(*id).is_some_and(|it| it.condition == Condition::Halted);
         let halted: Vec<u32> = self.members().into_iter().filter(is_halted).collect();
-        if !halted.is_empty() && !self.may_lose_data.get() {
+        if !halted.is_empty() && !excuses::HALTED_CLUSTER.covers(self.may_lose_data.get()) {
             self.sim.fail(format!("nodes {halted:?} have halted, though a majority kept its data"));
         }
         if !halted.is_empty() && !self.plan.spec.resets {

@@ -8,6 +8,7 @@ use coracle_devices::queue::Micros;
 use coracle_sim::faults::{Phase, Trouble, Victim, phases, victim};
 
 use super::Run;
+use crate::excuses;
 use crate::plan::Dimension;
 use coracle_world::net::FAIR;
 use coracle_world::task::TaskId;
@@ -77,9 +78,11 @@ impl Run {
             let Some(health) = self.sim.status(id).and_then(|status| status.health) else {
                 continue;
             };
-            let may_meet_another = self.may_lose_data.get() || self.plan.has(Dimension::Takeovers);
-            if health.rolled_back.is_some() && !self.plan.has(Dimension::Restores)
-                || health.other_cluster.is_some() && !may_meet_another
+            let has_another = (1..).take(self.sim.machines()).any(|id| self.sim.is_foreign(id));
+            let may_meet_another = has_another || self.may_lose_data.get();
+            if health.rolled_back.is_some_and(|it| !self.restored.borrow().contains(&it.0))
+                || health.other_cluster.is_some()
+                    && !excuses::OTHER_CLUSTER_ALARM.covers(may_meet_another)
             {
                 self.sim.fail(format!("node {id} raises a false alarm: {health:?}"));
             }
@@ -92,8 +95,9 @@ impl Run {
         let (victim, length) = (victim(nodes, chance), Micros(chance.below(6 * election.0)));
         let trouble = match chance.below(8) {
             0 => Trouble::Hang { victim, length },
-            // A stopped clock breaks a read lease.
-            1 if self.plan.spec.lease.is_none() => Trouble::Sleep { victim, length },
+            1 if !excuses::LEASE_CLOCKS.covers(self.plan.spec.lease.is_some()) => {
+                Trouble::Sleep { victim, length }
+            }
             2 | 3 => return self.sim.pause_recent_client(chance.below(8), duration(length) * 4),
             _ => return,
         };
@@ -131,10 +135,10 @@ impl Run {
             Trouble::CrashInWrite { down, .. } if may_crash => {
                 self.sim.reboot_in_write(id, duration(down));
             }
-            // Beside a witness one server may hold the only copy.
             Trouble::Wipe { down, .. } if severity == Severity::Full && self.sim.runs(id) => {
                 let voters = self.voters();
-                if *wiped < (voters.len() - 1) / 2 && voters.iter().all(|id| !self.is_witness(*id))
+                if !excuses::LOST_MAJORITY.covers(*wiped >= (voters.len() - 1) / 2)
+                    && !excuses::WITNESSED_COPY.covers(voters != self.servers())
                 {
                     *wiped += 1;
                     self.sim.reboot(id, duration(down));

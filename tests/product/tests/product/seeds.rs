@@ -3,7 +3,7 @@
 use coracle_product::{Choice, Dimension, Trace, locks, run};
 
 /// The dimensions that would change the runs of the seeds named below.
-const LATER: [Dimension; 12] = [
+const LATER: [Dimension; 15] = [
     Dimension::Takeovers,
     Dimension::Roles,
     Dimension::Disasters,
@@ -16,9 +16,16 @@ const LATER: [Dimension; 12] = [
     Dimension::Reluctance,
     Dimension::Ledger,
     Dimension::SlowCommands,
+    Dimension::Directories,
+    Dimension::NeverLead,
+    Dimension::FailedAdds,
 ];
+/// Those of them that came after the seeds with all dimensions.
+const LATEST: &[Dimension] = LATER.split_at(12).1;
+const WITHOUT_LATEST: &str = "--without directories,never-lead,failed-adds";
 const WITHOUT_LATER: &str = "--without takeovers,roles,disasters,copies,backups,\
-    slow-starts,long-elections,outgrowth,retuning,reluctance,ledger,slow-commands";
+    slow-starts,long-elections,outgrowth,retuning,reluctance,ledger,slow-commands,\
+    directories,never-lead,failed-adds";
 
 #[test]
 fn the_first_seeds_keep_every_promise() {
@@ -55,16 +62,20 @@ fn seeds_that_have_found_faults_with_bad_disks_keep_every_promise() {
 
 #[test]
 fn seeds_that_have_found_faults_with_new_addresses_keep_every_promise() {
-    let large = Choice { with: vec![Dimension::LargeStores], without: vec![Dimension::NoDisks] };
+    let large = Choice {
+        with: vec![Dimension::LargeStores],
+        without: [LATEST, &[Dimension::NoDisks]].concat(),
+    };
     for seed in [27_010_101_060, 27_010_102_569, 27_010_102_772] {
         let verdict = run(seed, &large, Trace::Off).verdict;
-        let choice = "--with large-stores --without no-disks";
+        let choice = format!("--with large-stores {WITHOUT_LATEST},no-disks");
         assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace {choice}");
     }
 }
 
 #[test]
 fn seeds_that_have_found_faults_in_all_dimensions_keep_every_promise() {
+    let choice = Choice { with: vec![], without: LATEST.to_vec() };
     for seed in [
         27_010_500_394,
         27_010_501_575,
@@ -112,8 +123,8 @@ fn seeds_that_have_found_faults_in_all_dimensions_keep_every_promise() {
         28_105_210_566,
         28_105_214_913,
     ] {
-        let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
-        assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");
+        let verdict = run(seed, &choice, Trace::Off).verdict;
+        assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace {WITHOUT_LATEST}");
     }
 }
 

@@ -6,6 +6,7 @@ use coracle_server::{Failure, decode_token};
 use coracle_store::{Change, Client, EventKind, StoreError, direct};
 
 use super::history::{Outcome, Read, Watched, WriteId};
+use crate::excuses;
 use crate::run::Run;
 
 /// Reads and writes until the task is killed.
@@ -80,8 +81,7 @@ pub(super) fn commit(
             Outcome::Applied { epoch, version: applied.version(), returned }
         }
         Err(StoreError::Unmet { .. } | StoreError::Refused(_)) => Outcome::NothingHappened,
-        // A delayed copy may reach a member that has been upgraded.
-        Err(StoreError::OldMember) => Outcome::Unknown,
+        Err(StoreError::OldMember) if excuses::REFUSED_LEVEL.covers(true) => Outcome::Unknown,
         Err(error) if was_unknown || error.is_unknown() => Outcome::Unknown,
         Err(_) => Outcome::NothingHappened,
     };
