@@ -1,9 +1,9 @@
 //! Lets a founder that has lost its directory hear its cluster while it listens.
 //!
-//! Heartbeats and campaigns usually do that. But a follower with a long election timeout is silent for
-//! longer than a blank node listens, as is a candidate whose disk is slow to store its vote. A server
-//! that never leads does not campaign at all, and a leader tries a silent member's addresses only in turn.
-//! A beacon fills those gaps. It is a pre-vote for term zero, which every version refuses without effect.
+//! Heartbeats and campaigns usually do that. But a follower may campaign later than a blank node
+//! listens, or never, and a candidate is silent while a slow disk stores its vote. A leader tries a silent
+//! member's addresses only in turn. So every member sends beacons while its leader, or that member, is
+//! silent. A beacon is a pre-vote for term zero, which every version refuses without effect.
 
 use std::net::SocketAddr;
 
@@ -23,20 +23,16 @@ pub struct Beacons {
     /// How long a member must be silent.
     silence: Ticks,
     interval: Ticks,
-    /// Whether a blank node may stop listening before an election begins.
-    are_elections_slow: bool,
     sent_at: Ticks,
     due_at: Option<Ticks>,
 }
 
 impl Beacons {
     pub fn new(settings: &Settings) -> Self {
-        let (timing, heartbeat) = (settings.timing, settings.timing.heartbeat);
-        let forgetful = Settings { data_dir: None, ..settings.clone() };
+        let heartbeat = settings.timing.heartbeat;
         Self {
             silence: heartbeat.plus(heartbeat.times(2).min(LATENESS)),
             interval: heartbeat.min(LONGEST_INTERVAL),
-            are_elections_slow: listening_time(&forgetful) < until_elected(timing),
             sent_at: Ticks(0),
             due_at: None,
         }
@@ -54,10 +50,7 @@ impl Beacons {
         let is_follower = raft.role() == RoleName::Follower;
         self.due_at = None;
         // Only a cluster that stores its state can outgrow its founders.
-        if !node.storage().is_durable()
-            || is_follower && !self.are_elections_slow && !raft.never_leads()
-            || raft.condition() == Condition::Halted
-        {
+        if !node.storage().is_durable() || raft.condition() == Condition::Halted {
             return Vec::new();
         }
         let silent_at = |id| contacts.last_heard(id).plus(self.silence);
@@ -123,11 +116,8 @@ pub fn time_to_hear(timing: Timing, is_sealed: bool, is_durable: bool) -> Ticks 
     let enough = heartbeat.times(heartbeats).plus(LATENESS).plus(LONGEST_INTERVAL);
     let longest =
         if is_durable { enough.max(Ticks(2_000_000)) } else { enough.min(heartbeat.times(10)) };
-    until_elected(timing).min(longest)
-}
-
-const fn until_elected(timing: Timing) -> Ticks {
-    timing.election_max.plus(timing.election_min).plus(timing.heartbeat)
+    let until_elected = timing.election_max.plus(timing.election_min).plus(heartbeat);
+    until_elected.min(longest)
 }
 
 /// How late a slow heartbeat may be before its sender counts as silent.
