@@ -10,16 +10,16 @@ coracle_sim::excuses! {
         "the only copy may be gone";
     HALTED_CLUSTER:
         "without disks, a majority does lose its data in some runs. Nodes may then halt, and the \
-         operator restarts all. From such a loss or a recovery on, a run may have several epochs, \
-         whose histories are checked apart",
+         operator restarts all. From a recovery on, or from the first storm that may cause such \
+         a loss, a run may have several epochs, whose histories are checked apart",
         "a new epoch forgets the old one";
     WITNESSED_COPY:
         "beside witnesses, no storm takes a disk or meets a wrong directory, and a server fails \
          for good only once the leader counts all copies and every server has an entry of its term",
         "a server that a witness stands in for has failed already, and cannot lead";
     RESTORED_LEADER:
-        "no leader's directory is restored from an earlier copy. A follower's is restored only in \
-         a settled cluster",
+        "a directory is restored from an earlier copy only while its node follows, in a settled \
+         cluster. The copy may be from another term",
         "**safety is at stake**: only a leader that has seen the later state can prove the \
          rollback, and otherwise votes and committed entries may be forgotten";
     LEASE_CLOCKS:
@@ -27,7 +27,7 @@ coracle_sim::excuses! {
         "**safety is at stake**: leases and expiry assume that";
     SECOND_CLUSTER:
         "a founder that is cut off while it starts without its data may form a second cluster, \
-         which grants locks of its own. A holder that may have met it, and is told of a new epoch, \
+         which has a history and grants locks of its own. A holder that may have met it, and is told of a new epoch, \
          no longer counts as holding its lock",
         "**safety is at stake**: it cannot tell that from a first start. It must stop once the two \
          meet";
@@ -38,8 +38,8 @@ coracle_sim::excuses! {
     // The cluster is meant to wait, or the operator acts.
     NEVER_LEAD:
         "if no healthy, willing server can get the log of one with `--never-lead`, the option is \
-         removed, or that server is recovered if it has no disk. First a status or an error must \
-         name the option, or the disk of a leader that cannot hand over. Reads may fail if that \
+         removed, or that server is recovered if it has no disk. First a client's error must \
+         name the option, or a leader that cannot hand over must warn of its disk. Reads may fail if that \
          server's disk is among several full ones",
         "the option asks the cluster to wait, and a voter cannot lend entries that it has \
          compacted. With full disks, only the one with the shorter log can serve";
@@ -60,8 +60,9 @@ coracle_sim::excuses! {
         "a witness that is refused is started again",
         "it does not join while it cannot check the version of every member";
     STALE_OPTIONS:
-        "members that swap literal addresses get the new ones in their options. A member with an \
-         empty directory joins through the current members, unless they are its founders",
+        "members that swap literal addresses get the new ones in their options. A member that has \
+         lost its directory joins through the current members, unless they are its founders. One \
+         with a wrong directory does so only if its options name no member",
         "a node refuses to listen on a peer's address, and its founders may be gone";
     MOVED_FOUNDER:
         "a founder that has moved is restored or cut off only once its new address is listed",
@@ -85,6 +86,9 @@ coracle_sim::excuses! {
         "the alarm about another cluster may be false once there may be a new epoch, or a node \
          of another cluster has taken an address",
         "the judge does not track which nodes can meet";
+    RESTORED_ALARM:
+        "the alarm about a rolled-back node may name one that was restored earlier in the run",
+        "a leader keeps the alarm for a while after the node's replacement";
     LONE_ADDRESS:
         "the only member of a cluster may stay listed at its old address",
         "no other member uses that address";
@@ -106,7 +110,7 @@ coracle_sim::excuses! {
         "they look like signs of life";
     SLOW_DISKS:
         "on slow disks, more time for an expiry and for the error that names a lost quorum, and \
-         three more tries for a write before disks count as full",
+         three more tries for a write before disks count as full. The warning about them may stay",
         "leaders hand over by themselves, and allow for the time of their election";
     SEALED_HANDOVER:
         "one more heartbeat for a sealed handover",

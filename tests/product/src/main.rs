@@ -74,9 +74,8 @@ fn main() -> ExitCode {
     });
     if arguments.locks {
         print!("{}", failovers.lock().expect("no panic"));
-    } else {
-        print!("{}", excuses::ALL.report());
     }
+    print!("{}", excuses::ALL.report());
     let seconds = began.elapsed().as_secs_f64();
     println!("{count} seeds, {failed} failed, {} events, {seconds:.1} s", events.into_inner());
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -70,6 +70,8 @@ pub(crate) struct Run {
     restored: RefCell<Vec<u32>>,
     /// Whether a new epoch is expected.
     may_lose_data: Cell<bool>,
+    /// The epochs of founders that were cut off while they started without their data.
+    second_epochs: RefCell<Vec<Epoch>>,
     /// The last cluster that a founder has formed while it was cut off.
     pub second_cluster: Cell<Option<SecondCluster>>,
     /// How often the operator has started a new cluster from a survivor or a backup.
@@ -177,6 +179,7 @@ impl Run {
             failed: RefCell::default(),
             restored: RefCell::default(),
             may_lose_data: Cell::new(false),
+            second_epochs: RefCell::default(),
             second_cluster: Cell::new(None),
             rebuilds: Cell::new(0),
             gateways: None,
@@ -210,7 +213,9 @@ impl Run {
         self.await_no_warnings();
         let history = self.history.borrow().clone();
         history.check().unwrap_or_else(|why| self.sim.fail(why));
-        if history.epochs().len() > 1 && !excuses::HALTED_CLUSTER.covers(self.may_lose_data.get()) {
+        let is_first = |epoch: &u64| !self.second_epochs.borrow().contains(&Epoch(*epoch));
+        let epochs = history.epochs().into_iter().filter(is_first).count();
+        if epochs > 1 && !excuses::HALTED_CLUSTER.covers(self.may_lose_data.get()) {
             self.sim.fail("the cluster formed again, though a majority kept its data");
         }
     }
@@ -429,7 +434,7 @@ impl Run {
             let is_past =
                 |span| self.healthy_since.get().is_some_and(|it| tried > it.max(from) + span);
             if is_past(self.plan.bound() / 2) {
-                self.tend_reluctant(&error);
+                self.tend_reluctant();
             }
             if is_past(bound) {
                 self.sim.fail(format!(

@@ -42,8 +42,8 @@ impl Excuse {
         Self { name, what, why, uses: AtomicU64::new(0), is_denied: AtomicBool::new(false) }
     }
 
-    /// Returns whether the excuse is granted, and counts that. Ask only where it makes a
-    /// difference: after the check has failed, or just before the step that it would skip.
+    /// Returns whether the excuse is granted, and counts that. Where possible, ask only if it
+    /// makes a difference: after the check has failed, or just before the step that it would skip.
     pub fn covers(&self, is_its_case: bool) -> bool {
         let is_granted = is_its_case && !self.is_denied.load(Relaxed);
         if is_granted {

@@ -112,7 +112,6 @@ fn start_without_directory(run: &Run, id: u32, epoch: Epoch) {
 
 /// No program can avoid a second cluster here. But it must stop once it meets the first one.
 fn start_unheard(run: &Run, id: u32, epoch: Epoch) {
-    run.may_lose_data.set(true);
     run.sim.cut(id);
     run.sim.start(id);
     // It still hears the datagrams that an earlier storm has delayed.
@@ -124,6 +123,7 @@ fn start_unheard(run: &Run, id: u32, epoch: Epoch) {
     run.sim.until("the founder leads", is_leading);
     let second = run.sim.status(id).expect("it runs").epoch;
     let is_excused = excuses::SECOND_CLUSTER.covers(true);
+    run.second_epochs.borrow_mut().extend(is_excused.then_some(second));
     let set_end =
         |end| run.second_cluster.set(is_excused.then_some(SecondCluster { epoch: second, end }));
     set_end(Duration::MAX);

@@ -1,9 +1,9 @@
 //! A server has `--never-lead` throughout a run. The cluster may wait for it, but must say so.
 
-use std::fmt::Display;
 use std::rc::Rc;
 
 use coracle::{Condition, RoleName, Status};
+use coracle_store::Change;
 
 use super::Run;
 use crate::excuses;
@@ -55,19 +55,20 @@ impl Run {
     }
 
     /// Lets the server lead if the cluster rightly waits for that, after an operation has failed.
-    pub(super) fn tend_reluctant(&self, error: &dyn Display) {
+    pub(super) fn tend_reluctant(&self) {
         let Some(id) = self.awaited_reluctant() else { return };
-        let names_it = |text: &str| text.contains("never-lead");
-        let warns = |id: u32| {
-            let report = self.client_of(&[id]).session().report();
-            report.is_ok_and(|it| it.warnings().iter().any(|it| names_it(&it.text)))
-        };
+        let failed = self.failed.borrow().clone();
+        let healthy: Vec<u32> =
+            self.voters().into_iter().filter(|it| !failed.contains(it)).collect();
+        let mut client = self.client_of(&healthy);
+        client.session().limit(self.plan.bound() / 2);
+        let Err(error) = client.change(&Change::new().delete("absent")) else { return };
+        if self.awaited_reluctant() != Some(id) {
+            return;
+        }
         let is_stuck = |leader| self.warns(leader, &["disk_hangs", "disk_slow", "disk_full"]);
-        let is_named = names_it(&error.to_string())
-            || self.members().into_iter().any(warns)
-            || self.sim.leader().is_some_and(is_stuck);
-        if !is_named {
-            self.sim.fail(format!("only node {id} could lead, but nothing names --never-lead"));
+        if !error.to_string().contains("never-lead") && !self.sim.leader().is_some_and(is_stuck) {
+            self.sim.fail(format!("only node {id} could lead, but the error is: {error}"));
         }
         self.sim.say(format_args!("the operator lets node {id} lead"));
         if self.plan.spec.has_disk {

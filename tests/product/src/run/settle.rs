@@ -23,7 +23,7 @@ impl Run {
     /// Every warning must end with its cause.
     pub(super) fn await_no_warnings(&self) {
         let is_due = |kind: &str| match kind {
-            "disk_slow" => self.plan.has(Dimension::SlowDisks),
+            "disk_slow" => excuses::SLOW_DISKS.covers(self.plan.has(Dimension::SlowDisks)),
             "old_member" => self.has_old_member(),
             "one_copy" => self.servers().len() == 1,
             _ => false,

@@ -79,8 +79,11 @@ impl Run {
                 continue;
             };
             let has_another = (1..).take(self.sim.machines()).any(|id| self.sim.is_foreign(id));
-            let may_meet_another = has_another || self.may_lose_data.get();
-            if health.rolled_back.is_some_and(|it| !self.restored.borrow().contains(&it.0))
+            let had_second = !self.second_epochs.borrow().is_empty();
+            let may_meet_another = has_another || had_second || self.may_lose_data.get();
+            let was_restored =
+                |id| excuses::RESTORED_ALARM.covers(self.restored.borrow().contains(&id));
+            if health.rolled_back.is_some_and(|it| !was_restored(it.0))
                 || health.other_cluster.is_some()
                     && !excuses::OTHER_CLUSTER_ALARM.covers(may_meet_another)
             {

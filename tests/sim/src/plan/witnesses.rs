@@ -3,6 +3,7 @@
 use super::Plan;
 use crate::chance::Chance;
 use crate::dimensions::{Choice, Dimension};
+use crate::excuses;
 use crate::faults::quiet;
 use crate::queue::Micros;
 
@@ -52,7 +53,9 @@ impl Plan {
         self.late.clear();
         self.ambushes.clear();
         self.copies.clear();
-        self.options.iter_mut().flatten().for_each(|own| own.never_leads = false);
+        for own in self.options.iter_mut().flatten() {
+            own.never_leads &= !excuses::NEVER_LEAD.covers(own.never_leads);
+        }
         self.small_rooms.clear();
         self.disk.habits.failing = 0;
         self.disk.habits.damaging = 0;
