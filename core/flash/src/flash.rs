@@ -295,6 +295,7 @@ impl<F: NorFlash> Flash<F> {
     /// Erases the first free area that works, and returns its address.
     fn erase_free_area(&mut self) -> Result<u32, F> {
         self.staged = None;
+        self.log.prepare(&mut self.flash)?;
         loop {
             let from = self.log.ring.area(self.free_area());
             match self.log.erase(&mut self.flash, from, self.log.ring.first.snapshot_bytes, None) {

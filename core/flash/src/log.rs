@@ -50,6 +50,8 @@ pub(crate) struct Log {
     is_fresh: bool,
     /// Whether the notice was found. It must then stay until the first log is complete.
     has_notice: bool,
+    /// Whether the sectors were probed since the flash was opened.
+    is_probed: bool,
     pub hard: Option<HardState>,
     pub kept: Option<Kept>,
     /// The address of the snapshot's members.
@@ -157,6 +159,7 @@ impl Log {
             end: 0,
             is_fresh: false,
             has_notice: notice::is_there(flash, &ring.first),
+            is_probed: false,
             hard: None,
             kept: None,
             members_at: 0,
@@ -690,6 +693,21 @@ impl Log {
         needed <= self.ring.first.log_bytes
     }
 
+    /// Leaves the notice in unused flash, and probes its sectors. The probe erases pages of logs
+    /// and areas, so call this before writing to either.
+    #[inline(never)]
+    pub(crate) fn prepare<F: NorFlash>(&mut self, flash: &mut F) -> Result<(), F> {
+        if self.current.is_some() || self.is_probed {
+            return Ok(());
+        }
+        if !self.has_notice {
+            notice::leave(flash, &self.ring.first, self.identity)?;
+        }
+        check_sectors(flash, &self.ring)?;
+        self.is_probed = true;
+        Ok(())
+    }
+
     /// Writes the plan to the next log that works, and voids this one.
     pub(crate) fn begin<F: NorFlash>(&mut self, flash: &mut F, plan: &Plan<'_>) -> Result<(), F> {
         let (mut length, mut digest) = (0_u32, Digest::default());
@@ -705,12 +723,7 @@ impl Log {
         if !self.fits::<F>(length) {
             return Err(FlashError::Full);
         }
-        if self.current.is_none() {
-            if !self.has_notice {
-                notice::leave(flash, &self.ring.first, self.identity)?;
-            }
-            check_sectors(flash, &self.ring)?;
-        }
+        self.prepare(flash)?;
         let left = self.current;
         let mut log = left.map_or(0, |current| self.ring.after(current));
         let mut generation = self.generation + 1;

@@ -1,9 +1,10 @@
 //! Flash that has never held a node.
 
+use coracle::{EntryId, Index, Term};
 use coracle_flash::{Flash, FlashError};
 
 use crate::nor::Nor;
-use crate::script::{IDENTITY, State, act, layout, script};
+use crate::script::{IDENTITY, Picture, State, Step, act, layout, script};
 
 const PAGE: u32 = 256;
 const PAGES: usize = 32;
@@ -46,4 +47,23 @@ fn a_first_start_on_used_flash_may_be_broken_off_twice() {
         }
     }
     assert!(chips > 3 && kills > 5000, "{kills} on {chips} chips");
+}
+
+#[test]
+fn a_snapshot_that_is_stored_before_the_first_log_survives_the_probe() {
+    let last = EntryId { term: Term(1), index: Index(5) };
+    let picture = Picture { applied: last, base: last, contents: vec![7; 100] };
+    let write = script(&State::default(), 1, 1).remove(0);
+    for first in [Step::Install(picture.clone(), 40), Step::Save(picture)] {
+        let chip = Nor::<1, 8, 256>::with_ecc(PAGES);
+        chip.watch(4);
+        let mut flash = Flash::open(chip.clone(), layout(PAGE), IDENTITY).unwrap();
+        act(&mut flash, &first).unwrap();
+        for cut in chip.take_cuts() {
+            assert_eq!(Flash::open(cut, layout(PAGE), IDENTITY).unwrap().recovered(), None);
+        }
+        act(&mut flash, &write).unwrap();
+        let mut flash = Flash::open(chip.copy(), layout(PAGE), IDENTITY).unwrap();
+        assert_eq!(State::of(&mut flash), State::default().after(&first).after(&write));
+    }
 }
