@@ -19,6 +19,7 @@
 use coracle::{HardState, Index, Write};
 use embedded_storage::nor_flash::NorFlash;
 
+use crate::area;
 use crate::error::{FlashError, LayoutError};
 use crate::format::{
     self, Digest, ENTRIES, FIRST_BYTES, HARD, HARD_BYTES, HEAD_BYTES, Identity, KEPT, KEPT_BYTES,
@@ -30,7 +31,7 @@ use crate::medium::{
     read, read_mark, write_mark, write_worn_mark, zeros,
 };
 use crate::notice::{self, read_head, write_head};
-use crate::probe::check_sectors;
+use crate::probe::{check_kept, check_sectors};
 use crate::ring::Ring;
 use crate::wear::Wear;
 
@@ -282,15 +283,31 @@ impl Log {
     ) -> Result<(), F> {
         let before = self.live_zeros(flash, next);
         let erased = erase_pages(flash, at, length);
-        match (before, &erased) {
-            (Ok(before), Ok(()) | Err(FlashError::NotErased(_)))
-                if self.live_zeros(flash, next)? < before =>
-            {
-                Err(FlashError::SectorTooLarge(at))
-            }
-            // A log with an unreadable mark cannot be compared, but must still be replaced.
-            _ => erased,
+        // A log with an unreadable mark cannot be compared, but must still be replaced.
+        if let (Ok(before), Ok(()) | Err(FlashError::NotErased(_))) = (before, &erased)
+            && !self.live_zeros(flash, next).is_ok_and(|after| after >= before)
+        {
+            // A torn mark may read differently each time, so the checksums decide.
+            self.check_live(flash, at, next).map_err(|error| match error {
+                FlashError::Damaged(_) => FlashError::SectorTooLarge(at),
+                error => error,
+            })?;
         }
+        erased
+    }
+
+    /// Verifies this log, its snapshot and the `next` snapshot after an erase at `erased`.
+    fn check_live<F: NorFlash>(
+        &self,
+        flash: &mut F,
+        erased: u32,
+        next: Option<&Kept>,
+    ) -> Result<(), F> {
+        let Some(current) = self.current else { return Ok(()) };
+        check_kept(flash, self.ring.log(current) + mark_bytes::<F>() * 2, erased)?;
+        self.verify(flash)?;
+        let mut snapshots = [self.kept.as_ref(), next].into_iter().flatten();
+        snapshots.try_for_each(|kept| area::check(flash, &self.ring, kept))
     }
 
     /// Counts the programmed bits of this log, its snapshot and the `next` snapshot.

@@ -2,7 +2,7 @@
 
 use coracle_flash::{Flash, FlashError, LastRecord, Layout, Ring};
 
-use crate::nor::Nor;
+use crate::nor::{Ageing, Nor};
 use crate::record::record;
 use crate::script::{IDENTITY, State, act, layout, script};
 
@@ -100,6 +100,21 @@ fn a_ring_in_use_acknowledges_nothing_once_an_erase_has_destroyed_its_data() {
         }
     }
     assert!(stopped >= 10, "{stopped}");
+}
+
+/// A mark whose write was interrupted may read differently each time.
+#[test]
+fn a_weak_bit_in_a_mark_is_not_taken_for_a_large_sector() {
+    let chip = Chip::new(PAGES);
+    let first = &script(&State::default(), 1, 1)[0];
+    act(&mut Flash::open_ring(chip.clone(), ring(3), IDENTITY).unwrap(), first).unwrap();
+    chip.flip(0);
+    for reads in 0..200 {
+        let chip = chip.copy();
+        chip.age(Ageing { flip: Some((reads, 1)), ..Ageing::default() });
+        let opened = Flash::open_ring(chip, ring(3), IDENTITY).map(|mut it| State::of(&mut it));
+        assert_eq!(opened, Ok(State::default().after(first)), "after {reads} reads");
+    }
 }
 
 #[test]
