@@ -28,15 +28,17 @@ pub(crate) fn check_sectors<F: NorFlash>(flash: &mut F, ring: &Ring) -> Result<(
     for boundary in first_copy.into_iter().chain(last_copy).take(boundaries(ring, page)) {
         let below = boundary - page;
         let (kept, other) = if boundary <= notice { (boundary, below) } else { (below, boundary) };
-        let mark = if kept == notice { notice } else { kept + page - mark_bytes::<F>() };
+        let mut mark = notice;
         if kept != notice {
             if kept != erased {
                 erase_worn_page(flash, kept)?;
             }
-            // A word that no longer erases is a mark already.
-            if is_blank(flash, mark, mark_bytes::<F>()) {
-                write_worn_mark(flash, mark)?;
+            // A bit that no longer erases would survive in any sector, so avoid it.
+            mark = kept + page - mark_bytes::<F>();
+            while mark > kept && !is_blank(flash, mark, mark_bytes::<F>()) {
+                mark -= mark_bytes::<F>();
             }
+            write_worn_mark(flash, mark)?;
         }
         erase_worn_page(flash, other)?;
         erased = other;

@@ -118,6 +118,26 @@ fn a_weak_bit_in_a_mark_is_not_taken_for_a_large_sector() {
 }
 
 #[test]
+fn a_read_that_fails_during_the_probe_is_not_taken_for_a_large_sector() {
+    let first = &script(&State::default(), 1, 1)[0];
+    for read in 0..100 {
+        let chip = Chip::new(PAGES);
+        let mut flash = Flash::open_ring(chip.clone(), ring(3), IDENTITY).unwrap();
+        chip.age(Ageing { failing_reads: read..read + 1, ..Ageing::default() });
+        let written = act(&mut flash, first);
+        assert!(!matches!(written, Err(FlashError::SectorTooLarge(_))), "read {read}");
+    }
+}
+
+#[test]
+fn a_bit_that_no_longer_erases_does_not_hide_a_large_sector_from_the_probe() {
+    let chip = Chip::new(PAGES);
+    chip.join(19..21);
+    chip.wear_out(20 * 256 * 8 - 1, false);
+    assert!(is_refused_at_once(&chip, ring(3)));
+}
+
+#[test]
 fn a_witness_refuses_pages_that_share_a_sector() {
     for pages in [2, 4] {
         let chip = with_even_sectors(pages);
