@@ -10,7 +10,8 @@
 //!
 //! A log that fails to erase or to write is skipped, but only if it is retired: it has no head, or a
 //! whole void mark. Each attempt uses a generation of its own, so the log that succeeds is newer
-//! than any head that a failed attempt has left.
+//! than any head that a failed attempt has left. Such a head may be invalid only through a weak
+//! bit, so it is erased before anything is acknowledged.
 //!
 //! A word whose write was interrupted by power loss may read as blank, yet must not be written
 //! again, and nothing in the flash reveals it. So the first write after opening always switches to
@@ -111,8 +112,7 @@ struct LogHeader {
 }
 
 impl LogHeader {
-    /// Whether this log can never pass for the newest, even if it reads differently next time or
-    /// the current one is damaged.
+    /// Whether a switch may pass over this log: it has no valid head, or is void.
     const fn is_retired(&self) -> bool {
         self.generation.is_none() && self.is_readable || self.void.is_set && self.void.is_whole
     }
@@ -200,7 +200,7 @@ impl Log {
         if !(are_marks_whole && is_marked && survey.unsettled == 1) {
             let plan = log.plan();
             log.begin(flash, &plan)?;
-            log.retire_others(flash, current)?;
+            log.retire_others(flash)?;
         }
         if log.has_notice {
             notice::withdraw(flash, &ring.first)?;
@@ -224,12 +224,11 @@ impl Log {
         survey
     }
 
-    /// Erases the logs that could pass for the newest, after a switch away from `left`. Their void
-    /// marks may be torn, and so cannot be written.
-    fn retire_others<F: NorFlash>(&mut self, flash: &mut F, left: u32) -> Result<(), F> {
+    /// Erases the logs that could pass for the newest, after a switch. Their void marks may be
+    /// torn, and so cannot be written.
+    fn retire_others<F: NorFlash>(&mut self, flash: &mut F) -> Result<(), F> {
         for which in 0..self.ring.places {
-            let is_other = which != left && Some(which) != self.current;
-            if is_other && !self.header(flash, which).is_settled() {
+            if Some(which) != self.current && !self.header(flash, which).is_settled() {
                 self.retire_by_erase(flash, which)?;
             }
         }
@@ -251,17 +250,16 @@ impl Log {
 
     fn retire_by_erase<F: NorFlash>(&mut self, flash: &mut F, which: u32) -> Result<(), F> {
         let erased = self.erase(flash, self.ring.log(which), self.ring.first.log_bytes, None);
-        erased.or_else(|error| self.skip(flash, which, error))
+        erased.or_else(|error| self.skip(error, self.header(flash, which).is_settled()))
     }
 
-    /// Accepts the failure of a log if it is worn, and can never pass for the current one.
-    fn skip<F: NorFlash>(
+    /// Accepts the failure of a log if it is worn, and its header is harmless.
+    fn skip<E>(
         &mut self,
-        flash: &mut F,
-        which: u32,
-        error: FlashError<F::Error>,
-    ) -> Result<(), F> {
-        if !is_worn(&error) || !self.header(flash, which).is_retired() {
+        error: FlashError<E>,
+        is_harmless: bool,
+    ) -> core::result::Result<(), FlashError<E>> {
+        if !is_worn(&error) || !is_harmless {
             return Err(error);
         }
         self.count_failure();
@@ -741,7 +739,7 @@ impl Log {
             return Err(FlashError::Full);
         }
         self.prepare(flash)?;
-        let left = self.current;
+        let (left, failures) = (self.current, self.failures);
         let mut log = left.map_or(0, |current| self.ring.after(current));
         let mut generation = self.generation + 1;
         loop {
@@ -752,13 +750,14 @@ impl Log {
             if next == left.unwrap_or(0) {
                 return Err(error);
             }
-            self.skip(flash, log, error)?;
+            self.skip(error, self.header(flash, log).is_retired())?;
             (log, generation) = (next, generation + 1);
         }
         match left {
-            Some(left) => self.retire(flash, left),
-            None => notice::withdraw(flash, &self.ring.first),
+            Some(left) => self.retire(flash, left)?,
+            None => notice::withdraw(flash, &self.ring.first)?,
         }
+        if self.failures == failures { Ok(()) } else { self.retire_others(flash) }
     }
 
     /// Writes the plan to a log, which becomes the current one unless this fails.

@@ -102,6 +102,53 @@ fn a_skipped_log_is_not_taken_for_the_current_one_that_is_damaged() {
     assert!(matches!(Flash::open_ring(chip, ring(2), IDENTITY), Err(FlashError::Damaged(_))));
 }
 
+/// A weak bit fails to read back, and reads as programmed later.
+#[test]
+fn a_skipped_log_whose_head_recovers_is_not_taken_for_the_current_one_that_is_damaged() {
+    let chip = Chip::new(2 * COPY);
+    play(&chip, 1);
+    // In the generation of the second log.
+    let weak = (2048 + 16) * 8 + 7;
+    chip.wear_out(weak, true);
+    assert_eq!(play(&chip, 3), 1);
+    chip.flip(weak);
+    chip.flip((COPY * 1024 + 16) * 8);
+    let opened = Flash::open_ring(chip, ring(2), IDENTITY).map(|flash| flash.recovered());
+    assert!(matches!(opened, Err(FlashError::Damaged(_))), "{opened:?}");
+}
+
+/// The power failed while the third log got its head, after the second had been skipped. That head
+/// is newer than the one that the second log gets if it works next time.
+#[test]
+fn a_torn_head_that_cannot_be_erased_never_replaces_acknowledged_data() {
+    let chip = Chip::new(2 * COPY);
+    play(&chip, 1);
+    let (before, skipping) = (State::of(&mut open(&chip)), chip.copy());
+    skipping.wear_out((2048 + 500) * 8, false);
+    assert_eq!(play(&skipping, 1), 1);
+    // The third log without its marks, and with a weak bit in its generation.
+    let (head, weak) = (COPY * 1024 + 8, (COPY * 1024 + 16) * 8 + 7);
+    let mut torn = chip.bytes();
+    torn[head..].copy_from_slice(&skipping.bytes()[head..]);
+    chip.overwrite(&torn);
+    chip.flip(weak);
+    let mut opened = 0;
+    for step in 0..20 {
+        let chip = chip.copy();
+        chip.age(Ageing { dropped_steps: step..step + 1, ..Ageing::default() });
+        let Ok(mut flash) = Flash::open_ring(chip.clone(), ring(2), IDENTITY) else { continue };
+        chip.age(Ageing::default());
+        let write = script(&before, 2, 1).remove(0);
+        act(&mut flash, &write).unwrap();
+        if chip.bytes()[head + 8] == torn[head + 8] | 0x80 {
+            chip.flip(weak);
+        }
+        assert_eq!(State::of(&mut open(&chip)), before.after(&write), "step {step}");
+        opened += 1;
+    }
+    assert!(opened > 5, "{opened}");
+}
+
 #[test]
 fn a_member_stops_with_its_data_intact_when_no_other_log_works() {
     let chip = Chip::new(2 * COPY);
