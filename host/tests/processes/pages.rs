@@ -48,7 +48,6 @@ const LONG: &[(&str, &str)] = &[
     ("cargo model --sealed --mistakes --walks 20000", "test"),
     ("cargo model --sealed --walks 100000", "model"),
     ("cargo model --walks 1000000", "model"),
-    ("cargo run --release -p coracle-search --", "search"),
     ("cargo run -p coracle-server --example locks", "test"),
     ("cargo sim", "sim"),
     ("cargo sim --help", BY_HAND),

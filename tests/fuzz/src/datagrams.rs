@@ -1,5 +1,6 @@
 //! Feeds arbitrary datagrams to a leader, follower or candidate. Whatever it receives, it must
-//! never drop what it has stored or committed, or report state before storing it.
+//! never drop what it has stored or committed, or report state before storing it. A forged report of
+//! a rollback stops it.
 
 use std::sync::OnceLock;
 

@@ -1,4 +1,5 @@
 //! Gives a `Service` any bytes as a state, a snapshot or a command: MessagePack and its writer's notes.
+//! It must refuse them without a change, or be able to save and restore the result.
 
 use std::collections::BTreeMap;
 

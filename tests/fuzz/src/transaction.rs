@@ -1,4 +1,5 @@
-//! Reads any bytes as the input of `coracle client txn`.
+//! Reads any bytes as the input of `coracle client txn`. It must mean the same in UTF-16, with CRLF, and
+//! written again with quotes.
 
 // Private modules of the program.
 #[path = "../../../host/src/client"]
