@@ -10,6 +10,15 @@
 //! is full. The wait lasts only while the follower makes progress, and ends at a deadline set when
 //! it accepts its first chunks. It also ends if the follower has every chunk but does not install
 //! them in time. That follower then gets no other wait for eight times as long.
+//!
+//! Progress means accepting a chunk within a minimum election timeout. The expected transfer time
+//! assumes at most 256 chunks per heartbeat. It includes storing the snapshot, which the leader
+//! estimates at twelve of its own write times, and at most twelve maximum election timeouts. It lets
+//! its own storage stall that much longer before it hands over to another member.
+//!
+//! Servers pay only for the pages of the log that they touch, which is why a large log is compacted
+//! early, unless the last snapshot exceeded a sixteenth of its contents. Up to 8 MiB of remaining
+//! entries then move to the ring's start.
 
 use rand_core::Rng;
 

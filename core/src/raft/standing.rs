@@ -1,9 +1,33 @@
 //! Whether this node waits to be added, is a member, was displaced by another incarnation, or was
-//! removed. `docs/design/protocol.md` has the table of transitions.
+//! removed.
 //!
 //! A list without this node proves little. A node that catches up replays its removal before the
 //! entry that adds it again, and a restarted one may get appends that were sent long ago. So the
-//! verdict depends on what this process has seen before.
+//! verdict depends on what this process has seen before:
+//!
+//! | stage | event | next stage |
+//! |---|---|---|
+//! | unlisted | a configuration lists the incarnation | listed |
+//! | listed | a current, committed configuration lists it as its node's only incarnation | established |
+//! | listed, established | a leader challenges it, in order to add it again | asked back |
+//! | asked back | a configuration lists it | listed |
+//! | listed, asked back | the entry that first listed it is overwritten | unlisted |
+//! | any | it leaves its epoch | unlisted |
+//!
+//! One rule then judges a committed list that lacks the incarnation. The list is either in the
+//! node's log, once that holds all that its leader has committed, or it is **confirmed**: a host
+//! has fetched it from a leader whom a majority follows. A host does so after ten maximum election
+//! timeouts without a leader, and while it waits for an operator to add it. The first row that
+//! applies decides.
+//!
+//! | situation | the node is | a host then |
+//! |---|---|---|
+//! | another incarnation is listed at its address, unless this process was established without a restart | displaced | asks the leader for its place, unless only an operator adds it |
+//! | it was established, or the list is confirmed and it was ever listed | removed | exits |
+//! | another incarnation is listed elsewhere | displaced | keeps running; a leader challenges it if that one falls silent |
+//! | the list is confirmed, and only an operator adds it | waiting | keeps running |
+//! | the list is not confirmed, and it is unlisted or was started to join | waiting | keeps running |
+//! | otherwise | removed | exits |
 
 use rand_core::Rng;
 

@@ -2,6 +2,10 @@
 //!
 //! The measured round trip underestimates that, because a follower answers read rounds and
 //! duplicates without a write.
+//!
+//! Once a retransmission has found a follower still writing, each premature timeout doubles an extra
+//! minimum timeout for it, up to a heartbeat. A retransmission that turns out to be needed halves that
+//! minimum, and each heartbeat lowers it by 1/256, rounded down.
 
 use crate::types::Ticks;
 
