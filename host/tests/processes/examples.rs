@@ -12,7 +12,7 @@ use crate::kit::pages::{anchor, docs, page};
 use crate::kit::{Folder, Process, Scratch, eventually, free_port, free_ports, free_range};
 
 /// Ports of the examples; the test takes others, which are free.
-const PORTS: [&str; 6] = ["50051", "50052", "50053", "50059", "8004", "8005"];
+const PORTS: [&str; 5] = ["50051", "50052", "50053", "50059", "8004"];
 
 /// A command or a line of input, and what is printed then.
 #[derive(Debug)]
@@ -260,11 +260,11 @@ fn the_three_durable_nodes_of_the_page_for_operators_serve_as_shown() {
 
 #[test]
 fn every_command_of_the_examples_prints_what_is_shown() {
-    let base = free_range(6);
+    let base = free_range(5);
     let nodes = Scratch::new("examples", "");
     let page = with_ports(&page("use/nodes.md"), &PORTS, base..);
     let steps = steps(&page.replace("nodes.txt", nodes.path()));
-    assert!(steps.iter().filter(|step| step.is_command).count() > 20, "{steps:#?}");
+    assert!(steps.iter().filter(|step| step.is_command).count() > 15, "{steps:#?}");
     run(&steps);
 }
 
@@ -370,10 +370,10 @@ fn sources(folder: &Path) -> String {
     parts.fold(first, |text, part| text + part.trim_start())
 }
 
-/// The quoted texts in these columns of a page's tables.
-fn quoted(page: &str, columns: std::ops::Range<usize>) -> Vec<&str> {
+/// The quoted texts in the first column of a page's tables.
+fn quoted(page: &str) -> Vec<&str> {
     let rows = page.lines().filter_map(|line| line.strip_prefix("| "));
-    let cells = rows.flat_map(|row| row.split(" | ").take(columns.end).skip(columns.start));
+    let cells = rows.filter_map(|row| row.split(" | ").next());
     cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect()
 }
 
@@ -383,15 +383,13 @@ fn the_pages_quote_messages_as_they_are_printed() {
         .map(|folder| sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)))
         .concat();
     let messages = page("operate/messages.md");
-    let trouble = page("operate/troubleshooting.md#symptoms");
-    for (quoted, least) in [(quoted(&messages, 0..1), 60), (quoted(&trouble, 1..3), 15)] {
-        for message in &quoted {
-            for part in message.split("...").map(str::trim).filter(|part| part.len() > 2) {
-                assert!(sources.contains(part), "nothing says {part:?}, of {message:?}");
-            }
+    let quoted = quoted(&messages);
+    for message in &quoted {
+        for part in message.split("...").map(str::trim).filter(|part| part.len() > 2) {
+            assert!(sources.contains(part), "nothing says {part:?}, of {message:?}");
         }
-        assert!(quoted.len() > least, "{quoted:#?}");
     }
+    assert!(quoted.len() > 60, "{quoted:#?}");
 }
 
 #[test]

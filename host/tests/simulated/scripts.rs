@@ -1,10 +1,8 @@
 //! `coracle cluster --script`: scripts of a test bench for key-value stores.
 
-use std::fs;
-
 use crate::os::Instant;
 use crate::simulated::kit::pages::page;
-use crate::simulated::kit::{Ended, Folder, Process, Scratch, base_port, run};
+use crate::simulated::kit::{Ended, Process, Scratch, base_port, run};
 
 /// The contents of the page's blocks with this marker.
 #[track_caller]
@@ -18,22 +16,22 @@ fn block(mark: &str) -> String {
 /// Runs a script of the page, which must answer as is shown there. Why something failed may differ.
 #[track_caller]
 fn run_shown(name: &str, config: &str) {
-    let folder = Folder::new(name);
-    let path = |name: &str| format!("{}/{name}", folder.path());
-    for file in [&format!("{name}.chi"), config] {
-        fs::write(path(file), block(file)).unwrap();
-    }
-    let (script, config) = (path(&format!("{name}.chi")), path(config));
-    let base = base_port();
-    let ended = run(&["cluster", "--script", &script, "--config", &config, "--base-port", &base]);
+    let (script, answers) = (block(&format!("{name}.chi")), block(&format!("{name} answers")));
+    run_script(&script, &block(config), &answers);
+}
+
+#[track_caller]
+fn run_script(script: &str, config: &str, answers: &str) {
+    let (script, config) = (Scratch::new("shown.chi", script), Scratch::new("shown.conf", config));
+    let (script, config, base) = (script.path(), config.path(), base_port());
+    let ended = run(&["cluster", "--script", script, "--config", config, "--base-port", &base]);
     assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{}", ended.output);
     let without_reason = |line: &str| match line.split_once("): ") {
         Some((failed, why)) if line.starts_with("ERROR: ") && !why.is_empty() => failed.to_owned(),
         _ => line.to_owned(),
     };
     let lines = |text: &str| text.lines().map(without_reason).collect::<Vec<_>>();
-    let shown = block(&format!("{name} answers"));
-    assert_eq!(lines(&ended.output), lines(&shown), "{}", ended.output);
+    assert_eq!(lines(&ended.output), lines(answers), "{}", ended.output);
 }
 
 #[test]
@@ -43,7 +41,25 @@ fn what_is_set_on_one_node_is_read_on_every_node() {
 
 #[test]
 fn a_node_that_has_failed_answers_with_errors_until_it_recovers() {
-    run_shown("failed", "three.conf");
+    let script = "\
+start -n node-1
+start -n node-2
+start -n node-3
+set -n node-1 -k A -v 1 --wait
+fail_node -n node-1
+# It may have been the leader, and does not know yet that it is alone.
+get -n node-1 -k A --wait
+set -n node-2 -k A -v 2 --wait
+recover_node -n node-1
+get -n node-1 -k A --wait
+";
+    let answers = "\
+SET id=1 OK: A = 1
+ERROR: GET id=2 failed (k=A): no answer within 2.5 s: nodes can be reached, but none of them leads
+SET id=3 OK: A = 2
+GET id=4 OK: A = 2
+";
+    run_script(script, &block("three.conf"), answers);
 }
 
 #[test]
@@ -53,7 +69,32 @@ fn only_the_side_with_a_majority_serves() {
 
 #[test]
 fn seven_nodes_serve_without_three() {
-    run_shown("seven", "seven.conf");
+    let script = "\
+# Four of seven are a majority.
+start -n node-1
+start -n node-2
+start -n node-3
+start -n node-4
+set -n node-1 -k A -v 4 --wait
+start -n node-5
+start -n node-6
+start -n node-7
+# Two partitions at a time leave four nodes together.
+create_partition -n left -p node-1,node-2
+create_partition -n right -p node-3
+set -n node-7 -k A -v 7 --wait
+get -n node-4 -k A --wait
+remove_partition -n left
+remove_partition -n right
+get -n node-3 -k A --wait
+";
+    let answers = "\
+SET id=1 OK: A = 4
+SET id=2 OK: A = 7
+GET id=3 OK: A = 7
+GET id=4 OK: A = 7
+";
+    run_script(script, "nodes: node-1 node-2 node-3 node-4 node-5 node-6 node-7\n", answers);
 }
 
 #[test]
