@@ -1,4 +1,8 @@
 //! Hashes a serde value in one pass: its content, and what it shows of its types.
+//!
+//! Digests of two builds are compared only if their outlines agree. An outline hashes the field
+//! lists, variant names and kinds of values at each place in the state into 64 groups. A group that
+//! is empty in one state is ignored.
 
 use std::any::type_name;
 use std::collections::BTreeSet;

@@ -2,6 +2,16 @@
 //!
 //! The [census](super::census) shows where the decoded value differs. A name that is gone there may
 //! have an alias, or be converted or skipped. [Trials](super::trials) tell these from a loss.
+//!
+//! | at a place | result |
+//! |---|---|
+//! | a field is new, has its default, or is in `RETIRED_FIELDS` | accepted |
+//! | a name is gone, but the reader's type reads it: an alias, a conversion or `skip_serializing_if` | accepted |
+//! | a field is read, but its value has no effect, or it is missing more often than it has its default | lost; at most a warning if its record has a new field that may have taken it |
+//! | a name is gone and is ignored, or falls to `#[serde(other)]` | lost |
+//! | a name has become data, as in a flattened map | lost |
+//! | a collection has fewer elements | lost; a warning if it has become a scalar, or a list and a map were regrouped and the count is found further inside |
+//! | the scalars differ; numbers are compared by value | a warning |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
