@@ -3,6 +3,9 @@
 //! musl's use string instructions for every length, and those take tens of cycles to start. Most of
 //! this program's copies are shorter than a datagram. The linker takes these functions instead, because
 //! it finds them first. They are in assembly because the compiler turns copying loops into calls of them.
+//!
+//! With musl's, puts over gRPC with 64 in flight are a tenth slower: 21,300 against 23,500 a second, as
+//! medians of 14 alternating runs of `tests/measure http --grpc --program`.
 #![expect(unsafe_code, reason = "they replace functions of the C library")]
 
 use std::arch::naked_asm;
