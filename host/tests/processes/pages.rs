@@ -173,6 +173,14 @@ fn every_long_command_in_running_text_is_that_of_a_part_of_the_proof() {
     }
 }
 
+#[test]
+#[cfg(all(feature = "http", feature = "etcd"))]
+fn every_setting_is_listed_as_the_help_describes_it() {
+    let tool = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/tools/settings");
+    let checked = Command::new(tool).arg(CORACLE).output().unwrap();
+    assert!(checked.status.success(), "{}", String::from_utf8_lossy(&checked.stderr));
+}
+
 /// The built program replaces `cargo run`, which would run the same one.
 #[test]
 fn cargo_run_and_cargo_install_mean_this_program() {
