@@ -1,6 +1,17 @@
 //! The measured delays of round trips and of writes, and the waits that follow from them.
 //!
 //! Only liveness depends on these. Promises, loyalty and listening before forming stay as configured.
+//!
+//! Each delay is capped at eight maximum election timeouts:
+//!
+//! - The **round trip** is that to a quorum in the last election or formation, and on a leader that
+//!   to the slowest follower.
+//! - The **write time** is the longest that two consecutive writes to our storage have each taken, so
+//!   a single stall does not count. Each quicker write lowers it by a sixteenth. A write that blocks
+//!   the node's thread is not measured.
+//!
+//! Storing a vote can take more syncs than storing an entry, so the duration of the last such write
+//! is kept too. The longer of that and the round trip is the **broadcast time** (section 5.6).
 
 use rand_core::Rng;
 

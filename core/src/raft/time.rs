@@ -1,4 +1,16 @@
 //! The clock, which the caller advances in ticks, and the timers.
+//!
+//! `latency.rs` defines the round trip, the write time and the broadcast time.
+//!
+//! | timer | duration |
+//! |---|---|
+//! | election | random in `election_min..=election_max`, redrawn for each campaign and granted vote. After a vote it starts once that is durable, later by as long as the write took, up to `election_max` |
+//! | campaign | an election timeout, plus three broadcast times while awaiting votes. It does not end before the own vote is durable. After a failed campaign it lasts eight election timeouts more, unless a voter refuses. A late refusal restarts the timeout |
+//! | quorum check | the longer of `election_min` and the round trip; until a quorum has answered, at least two broadcast times |
+//! | retransmission | round trip plus four deviations; at least `retransmit_min`, and `heartbeat`/50 without recent loss. Doubles every fourth timeout, up to the longer of `heartbeat` and 1.5 round trips |
+//! | leadership transfer | three broadcast or write times, but at least `election_min`. Writes count up to four `election_max`. Until the successor has caught up, three more such times and twelve write times are added, up to 16 `election_max` |
+//! | vote requests, hellos | resent every `heartbeat`. A hello round lasts eight heartbeats, and quadruples if answers come late |
+//! | follower read request | resent after `heartbeat`/4, at least `retransmit_min` |
 
 use rand_core::Rng;
 
