@@ -270,14 +270,14 @@ fn every_command_of_the_examples_prints_what_is_shown() {
 
 #[test]
 fn every_command_of_the_page_of_members_prints_what_is_shown() {
-    let ports: [u16; 7] = free_ports();
-    let names = ["9001", "9002", "9003", "9004", "9005", "9006", "9007"];
+    let ports: [u16; 6] = free_ports();
+    let names = ["9001", "9002", "9003", "9004", "9005", "9006"];
     let folder = Folder::new("members-page");
     let page = page("operate/by-hand.md#change-the-members");
     let page = page.replace("/var/lib/coracle", folder.path());
     let steps = steps(&with_ports(&page, &names, ports.into_iter()));
     let answered = steps.iter().filter(|step| step.is_command && !step.printed.is_empty());
-    assert_eq!(answered.count(), 9, "{steps:#?}");
+    assert_eq!(answered.count(), 8, "{steps:#?}");
     run(&steps);
 }
 

@@ -296,13 +296,14 @@ fn nodes_with_the_key_of_the_page_serve_those_that_have_it() {
 }
 
 #[test]
-fn nodes_with_leases_serve_by_the_command_of_the_page_of_reads() {
-    let [with_lease] = commands("operate/by-hand.md#read-leases");
+fn nodes_with_read_leases_serve() {
     let machines = Machines::new("reads-page");
-    let there = ["10.0.0.1:9000", "10.0.0.2:9000", "10.0.0.3:9000"];
-    let with_lease = machines.here(&with_lease.command, &there, "/var/lib/coracle");
-    // Here each node has a directory of its own.
-    let with_lease = with_lease.replace("/ --lease", "/1 --lease");
+    let [first, second, third] = &machines.addresses;
+    let with_lease = format!(
+        "coracle node --no-console --id 1 --listen {first} --peer 2={second} --peer 3={third} \
+         --data-dir {}/1 --lease --clock-drift 10%",
+        machines.folder.path()
+    );
     let _nodes = [1, 2, 3].map(|id| machines.start(&with_lease, id));
     machines.done(1, &["add", "5"]);
     for id in 1..=3 {
@@ -412,8 +413,8 @@ fn the_nodes_of_the_exercise_do_what_its_page_shows() {
 
 #[test]
 fn an_idle_node_is_measured_by_the_commands_of_its_page() {
-    // The next two tests run the first three.
-    let [_, _, _, start, memory, written, processor] = commands("figures.md");
+    // The next two tests run the first two.
+    let [_, _, start, memory, written, processor] = commands("figures.md");
     let machines = Machines::new("idle-page");
     let there = ["127.0.0.1:9001", "127.0.0.1:9002", "127.0.0.1:9003"];
     let start = machines.here(&start.command, &there, "node-");
@@ -456,12 +457,10 @@ fn the_failover_of_the_page_of_loss_is_measured_by_its_command() {
 /// The page measures for half a minute.
 #[test]
 fn snapshots_on_their_way_are_measured_by_the_commands_of_their_page() {
-    let both: [Shown; 2] = commands("figures.md#snapshot-transfer");
-    for shown in &both {
-        // A debug build is slow enough to lose its leader by a shorter timeout.
-        let smaller = [("--snapshot 5", "--snapshot 1"), ("--seconds 5", "--seconds 1")];
-        measure(shown, &[&smaller[..], &[("1s..2s", "20s..30s")]].concat());
-    }
+    let [shown] = commands("figures.md#snapshot-transfer");
+    // A debug build is slow enough to lose its leader by a shorter timeout.
+    let smaller = [("--snapshot 5", "--snapshot 1"), ("--seconds 5", "--seconds 1")];
+    measure(&shown, &[&smaller[..], &[("1s..2s", "20s..30s")]].concat());
 }
 
 #[test]
