@@ -19,10 +19,12 @@
 //!
 //! The modules group the other types by topic. Each can also be imported from the crate's root.
 //!
-//! On a server, `coracle-server` provides the socket, threads and disk. There are also C bindings
-//! (`docs/embed/c.md`) and a firmware template (`docs/embed/boards.md`). Where a sibling crate
-//! uses one of these names for something else, import an alias: [`ServerAddress`], [`ReadLease`],
+//! On a server, `coracle-server` provides the socket, threads and disk. Where a sibling crate uses
+//! one of these names for something else, import an alias: [`ServerAddress`], [`ReadLease`],
 //! [`MembershipChange`], [`NodeCondition`] or [`NodeEvent`].
+//!
+//! The repository also has C bindings, a firmware template and a manual, which `mdbook serve docs`
+//! renders.
 //!
 //! # Overview
 //!
@@ -34,7 +36,7 @@
 //!   majority has it.
 //! - A **query** reads the state on any member, and sees everything committed before it began.
 //! - A node that starts without its data is a new **incarnation**, and counts as a different
-//!   member. An **epoch** is one formation of a cluster. See `docs/concepts.md`.
+//!   member. An **epoch** is one formation of a cluster.
 //!
 //! # The loop
 //!
@@ -150,7 +152,7 @@
 //!   leadership changes; [`Node::fate`] reports the result.
 //! - After [`Event::Restored`], a leader's snapshot has replaced the state. The commands that it
 //!   covers produce no events.
-//! - If too many nodes lose their data at once, their epoch is dead (`docs/design/protocol.md`). A
+//! - If too many nodes lose their data at once, their epoch can never elect a leader again. A
 //!   node then either starts over, with [`Event::LeftEpoch`], or keeps its data in the
 //!   [`Condition`] `Halted`. To discard that data, replace it with a new node. A node that a leader
 //!   has [contradicted](Raft::contradicted_by) halts too, and may have the only copy of its data.
@@ -173,7 +175,7 @@
 //! A node without durable storage forgets its votes and log in a crash, and restarts as a new
 //! [`Incarnation`]. The leader adds it, and swaps it in for the old one once it has caught up, so
 //! every node needs capacity for one extra member. Such a cluster survives the simultaneous restart
-//! of fewer than half its voters (`docs/operate/recovery.md`). Its voter ids are fixed; other nodes
+//! of fewer than half its voters. Its voter ids are fixed; other nodes
 //! can only be learners. Before a planned reset, a node can leave an [image](Node::retire) in
 //! memory, from which the next process [resumes](Node::resume) as the same incarnation.
 //!
@@ -190,7 +192,7 @@
 //!
 //! Use [`Raft`] directly to supply your own storage, sessions or commands. [`Raft::poll`] yields
 //! guards that you must complete; see [`Output`]. [`wire`] encodes datagrams as specified in
-//! `WIRE.md`.
+//! `WIRE.md`, at the top of this crate's source.
 //!
 //! `examples/storage.rs` is a model of a storage, with snapshots and restarts. It stores each of
 //! [`Write::entries`], and takes a snapshot between two calls of `poll`, in this order:
@@ -228,7 +230,7 @@
 //! # Sizing
 //!
 //! All capacities are in types or in [`Options`], so a node's memory is its `size_of`.
-//! `docs/figures.md` has the unit costs on a microcontroller.
+//! The manual's figures include the unit costs on a microcontroller.
 //!
 //! | setting | where | cost and sizing |
 //! |---|---|---|
