@@ -66,7 +66,6 @@ const LONG: &[(&str, &str)] = &[
     ("tests/measure http --grpc --seconds 3 --rounds 5 --write", BY_HAND),
     ("tests/measure http --grpc --weeks 6", BY_HAND),
     ("tests/measure http --write", BY_HAND),
-    ("tests/measure long-values", "test"),
     ("tests/measure loss --write", BY_HAND),
     ("tests/measure profile-model", BY_HAND),
     ("tests/measure profiles --write", BY_HAND),

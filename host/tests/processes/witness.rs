@@ -63,7 +63,8 @@ fn hold_that_knows_only_the_witness_gets_its_lock_in_a_new_cluster() {
 fn every_command_of_the_page_of_witnesses_prints_what_is_shown() {
     let ports: [u16; 3] = free_ports();
     let folder = Folder::new("witness-page");
-    let page = page("operate/by-hand.md#a-witness").replace("/var/lib/coracle", folder.path());
+    let page = page("operate/by-hand.md#two-servers-and-a-witness");
+    let page = page.replace("/var/lib/coracle", folder.path());
     let steps = steps(&with_ports(&page, &["9001", "9002", "9003"], ports.into_iter()));
     assert_eq!(steps.len(), 5, "{steps:#?}");
     run_steps(&steps);
