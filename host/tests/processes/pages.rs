@@ -81,6 +81,7 @@ const LONG: &[(&str, &str)] = &[
     ("tests/run footprint", "footprint"),
     ("tests/run full", "sim"),
     ("tests/run fuzz", "fuzz"),
+    ("tests/run images", "images"),
     ("tests/run kubernetes", "kubernetes"),
     ("tests/run mixed", "mixed"),
     ("tests/run packages", "packages"),
