@@ -48,7 +48,7 @@ fn an_election_after_a_stall_is_awaited_and_the_log_explains_it() {
     let leader = trio.leader();
     trio[1 - leader].kill();
     trio.start_with(1 - leader, &["--never-lead"]);
-    await_health(&trio.servers(), 1, "and two without --never-lead");
+    await_health(&trio.servers(), 0, "survives 1 more failure\n");
     stall(&trio, Duration::from_secs(3));
     let health = |timeout| run(&["health", "--timeout", timeout, "--servers", &trio.servers()]);
     let hasty = health("200ms");

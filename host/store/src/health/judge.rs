@@ -83,7 +83,7 @@ impl Observed {
         let is_explained = health.problems.iter().any(|it| it.kind != "unsafe_version");
         if health.survives == 0 && !is_explained {
             let text = "the cluster stops if one member fails".to_owned();
-            let remedy = "run at least three voters, more servers than --copies requires, and two without --never-lead";
+            let remedy = "run at least three voters, and more servers than --copies requires";
             health.problems.push(Problem::new(Warn, "no_redundancy", text, remedy));
         }
         health.summary = match Cause::of(&self.members, &self.statuses) {
@@ -166,12 +166,7 @@ impl Observed {
         let copies = self.statuses.iter().filter_map(|it| Some(it.witness?.least_copies)).max();
         let copies = copies.filter(|_| voters.iter().any(|(_, it)| it.witness)).unwrap_or(1).max(1);
         let servers = able.clone().filter(|(_, it)| !it.witness).count();
-        let may_lead = |(listed, it): &&(&coracle::Member, &Member)| {
-            !it.witness
-                && !self.status_of(listed).and_then(|it| it.health).is_some_and(|it| it.never_leads)
-        };
-        let spare_leaders = able.clone().filter(may_lead).count().saturating_sub(1);
-        let spare_servers = servers.saturating_sub(copies.into()).min(spare_leaders);
+        let spare_servers = servers.saturating_sub(copies.into());
         able.count().saturating_sub(voters.len() / 2 + 1).min(spare_servers)
     }
 
