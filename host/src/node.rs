@@ -208,7 +208,8 @@ fn open<M: ThreadMachine>(
         }
         server
     };
-    let open = |server| os::open_member(server, socket.try_clone()?, faults.clone());
+    let open =
+        |server| while_starting(|| os::open_member(server, socket.try_clone()?, faults.clone()));
     let steps = once_it_is_there(arguments, || {
         // At every attempt, since a cluster that it has seen may be gone before it has joined.
         if let Some(file) = unformed::file_of(arguments) {
@@ -323,6 +324,14 @@ fn once_it_is_there<T>(
         thread::sleep(pause);
         pause = (2 * pause).min(longest);
     }
+}
+
+/// Runs `start`, and tells a service manager, if there is one, that it is progressing.
+fn while_starting<T>(start: impl FnOnce() -> T) -> T {
+    #[cfg(target_os = "linux")]
+    return Notifier::new().while_starting(start);
+    #[cfg(not(target_os = "linux"))]
+    start()
 }
 
 /// Tells a service manager, if there is one, that the node is started, and how it is going.

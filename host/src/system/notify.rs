@@ -5,7 +5,11 @@ use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::thread;
 use std::time::Duration;
+
+use nix::time::ClockId;
 
 use crate::os::{self, env};
 
@@ -42,6 +46,45 @@ impl Notifier {
         }
     }
 
+    /// Runs `start`, and extends the manager's timeout for it as long as this process uses the processor.
+    /// A large store may take minutes to read, and a start that is killed only begins again.
+    pub fn while_starting<T>(&self, start: impl FnOnce() -> T) -> T {
+        let used =
+            || ClockId::CLOCK_PROCESS_CPUTIME_ID.now().map_or(Duration::ZERO, Duration::from);
+        self.extend_timeout_during(start, used, Duration::from_millis(500))
+    }
+
+    fn extend_timeout_during<T>(
+        &self,
+        start: impl FnOnce() -> T,
+        mut used: impl FnMut() -> Duration + Send,
+        interval: Duration,
+    ) -> T {
+        if self.manager.is_none() {
+            return start();
+        }
+        thread::scope(|scope| {
+            let (_running, ended) = channel::<()>();
+            let watch = move || {
+                let mut before = used();
+                while ended.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+                    let now = used();
+                    if now.saturating_sub(std::mem::replace(&mut before, now)) >= interval / 100 {
+                        self.tell("EXTEND_TIMEOUT_USEC=90000000\nSTATUS=reading the stored data");
+                    }
+                }
+            };
+            if let Err(error) =
+                thread::Builder::new().name("starting".to_owned()).spawn_scoped(scope, watch)
+            {
+                log::warn!(
+                    "cannot tell the service manager that the start is progressing: {error}"
+                );
+            }
+            start()
+        })
+    }
+
     /// The interval between watchdog pings, if the watchdog is on.
     pub const fn watchdog(&self) -> Option<Duration> {
         self.watchdog
@@ -52,5 +95,34 @@ fn address(name: &OsStr) -> io::Result<SocketAddr> {
     match name.as_bytes().strip_prefix(b"@") {
         Some(name) => SocketAddr::from_abstract_name(name),
         None => SocketAddr::from_pathname(name),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_timeout_is_extended_only_for_intervals_in_which_the_start_works() {
+        let name = format!("coracle-notify-{}", std::process::id());
+        let manager = SocketAddr::from_abstract_name(name).unwrap();
+        let socket = UnixDatagram::bind_addr(&manager).unwrap();
+        let manager = Some((UnixDatagram::unbound().unwrap(), manager));
+        let (tell, asked) = channel();
+        let mut seconds = [0, 1, 1, 2].into_iter();
+        let used = move || {
+            let _ended = tell.send(());
+            Duration::from_secs(seconds.next().unwrap_or(2))
+        };
+        let start = || asked.iter().take(6).count();
+        Notifier { manager, watchdog: None }.extend_timeout_during(
+            start,
+            used,
+            Duration::from_millis(1),
+        );
+        socket.set_nonblocking(true).unwrap();
+        let mut buffer = [0; 100];
+        assert_eq!(std::iter::from_fn(|| socket.recv(&mut buffer).ok()).count(), 2);
+        assert!(buffer.starts_with(b"EXTEND_TIMEOUT_USEC="));
     }
 }
