@@ -374,7 +374,8 @@ pub mod clients {
 pub mod durability {
     pub use crate::snapshot::{Contents, Head, Snapshot, SnapshotName, Summary};
     pub use crate::storage::{
-        Persisted, Place, Receipt, SaveOutcome, Saving, Staging, Volatile, VolatileSnapshots, Write,
+        Persisted, Place, Receipt, SaveOutcome, Saving, Staging, StoredEntries, Volatile,
+        VolatileSnapshots, Write,
     };
     pub use crate::types::HardState;
 }

@@ -44,6 +44,8 @@ mod long_log;
 mod pace;
 mod send_snapshot;
 mod snapshot;
+#[cfg(feature = "alloc")]
+mod stored;
 
 // Epochs: formation, and the detection of dead ones.
 mod dead_epoch;
@@ -235,6 +237,9 @@ pub struct Raft<M, R, S, const N: usize> {
     snapshot_retry_at: Ticks,
     /// The snapshot being received.
     incoming: Option<Incoming>,
+    /// The entry before the oldest one that the storage can read for a follower. Not above the base.
+    #[cfg(feature = "alloc")]
+    floor: Option<crate::types::EntryId>,
 
     // The role, and the members.
     role: Role<N>,

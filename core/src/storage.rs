@@ -62,6 +62,31 @@ pub trait Storage {
         false
     }
 
+    /// The entry before the oldest one that [`read_entries`](Self::read_entries) can return, or `None`
+    /// if the storage reads none.
+    ///
+    /// With the `alloc` feature, a leader then serves followers from its
+    /// [long log](Self::keeps_long_log), and no command waits for them. It sends the stored snapshot,
+    /// however old, to those below the floor.
+    fn floor(&self) -> Option<EntryId> {
+        None
+    }
+
+    /// Finds the last entry at or below `at.index` whose term is at most `at.term`, and reads the
+    /// entries after it: at least one, and otherwise at most `limit` bytes, and none beyond `upto`.
+    /// It must not block.
+    ///
+    /// Entries up to `upto` are committed and durable. Return the **last** version that was written of
+    /// each, because a follower would commit an overwritten one.
+    fn read_entries(&mut self, _at: EntryId, _upto: Index, _limit: usize) -> StoredEntries<'_> {
+        StoredEntries::Gone
+    }
+
+    /// Tells a storage with a [floor](Self::floor) that every member has the entries up to `held`. It
+    /// should keep the later ones while it has space, even if its snapshot covers them. While the node
+    /// `is_sending` that snapshot, it should [want](Self::wants_snapshot) a new one as late as it can.
+    fn report_followers(&mut self, _held: Index, _is_sending: bool) {}
+
     /// Makes a write durable, or submits it.
     ///
     /// # Errors
@@ -165,6 +190,25 @@ pub trait Storage {
     fn abandon(&mut self) -> Result<(), Self::Error> {
         Ok(())
     }
+}
+
+/// The result of [`Storage::read_entries`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "defmt", derive(defmt::Format))]
+pub enum StoredEntries<'a> {
+    /// The entries.
+    Found {
+        /// The entry before them.
+        prev: EntryId,
+        /// Their encoding, as in [`Write::runs`].
+        run: &'a [u8],
+        /// The last of them.
+        last: EntryId,
+    },
+    /// They are being read. The node asks again later.
+    NotYet,
+    /// They were deleted or are damaged, and the [floor](Storage::floor) is above them.
+    Gone,
 }
 
 /// Identifies a write. Hand it back once the write is durable.

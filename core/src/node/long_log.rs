@@ -26,15 +26,25 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             if rest.len() == before {
                 return Err(RecoverError::Shrunk(SetupError::LogShrunk));
             }
-            // Bounded by the number of log slots.
-            while let Some(entry) = self.raft.next_to_apply() {
-                let Ok(applied) = apply::apply(entry, &mut self.machine, &mut self.sessions) else {
-                    self.is_dead = true;
-                    return Err(RecoverError::CannotApply(self.raft.applied().next()));
-                };
-                let _unreported = self.on_applied(applied);
-            }
+            self.replay_loaded()?;
             self.raft.drop_replayed();
+        }
+        Ok(())
+    }
+
+    /// Like [`replay`](Self::replay), for the committed entries that
+    /// [`recover_entries`](Self::recover_entries) has loaded. They stay in the log, for members that lag.
+    ///
+    /// # Errors
+    /// [`RecoverError::CannotApply`]. The node must not be used, and its storage is unchanged.
+    pub fn replay_loaded(&mut self) -> Result<(), RecoverError> {
+        // Bounded by the number of log slots.
+        while let Some(entry) = self.raft.next_to_apply() {
+            let Ok(applied) = apply::apply(entry, &mut self.machine, &mut self.sessions) else {
+                self.is_dead = true;
+                return Err(RecoverError::CannotApply(self.raft.applied().next()));
+            };
+            let _unreported = self.on_applied(applied);
         }
         Ok(())
     }
@@ -50,6 +60,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Shortens the log in memory, and takes a snapshot when one is due.
     #[inline(never)]
     pub(super) fn compact_long_log(&mut self) -> Result<(), <P::Storage as Storage>::Error> {
+        #[cfg(feature = "alloc")]
+        {
+            self.storage.report_followers(self.raft.compactable(), self.raft.is_sending_snapshot());
+            self.raft.set_floor(self.storage.floor());
+        }
         if self.raft.is_log_crowded() {
             self.raft.shorten_log();
         }

@@ -75,6 +75,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 
     #[cold]
     fn compact(&mut self) -> Result<(), ErrorOf<P>> {
+        #[cfg(feature = "alloc")]
+        self.raft.set_floor(None);
         let is_cheap = !self.storage.is_durable() && !self.raft.wants_snapshot();
         if is_cheap && self.raft.has_enough_to_drop() {
             self.raft.compact(self.raft.compactable());
@@ -223,6 +225,10 @@ where
     S: Seal,
     K: Storage,
 {
+    #[cfg(feature = "alloc")]
+    if chunk.is_of_entries() {
+        return chunk.write_entries(buffer, storage).map_err(NodeError::BufferTooSmall);
+    }
     let mut failure = None;
     let written = chunk.write(buffer, |offset, into| {
         failure = storage.read_snapshot(Place::Kept, offset, into).err();

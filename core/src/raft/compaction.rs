@@ -152,7 +152,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Whether a new snapshot would interrupt a transfer that should finish first.
     fn would_interrupt_transfer(&self) -> bool {
-        if self.is_nearly_full() {
+        if self.floor().is_some() {
+            // The storage knows of the transfer, and postpones its snapshot as long as it can.
+            false
+        } else if self.is_nearly_full() {
             self.is_waiting_for_follower()
         } else {
             self.is_sending_snapshot()
@@ -266,6 +269,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                         && progress.matched < self.base_behind_snapshot()
                 }
                 CatchUp::Wanting => false,
+                #[cfg(feature = "alloc")]
+                CatchUp::Stored(_) => false,
             }
         })
     }

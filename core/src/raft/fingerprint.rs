@@ -168,6 +168,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         match catch_up {
             CatchUp::Log => hash.add(0),
             CatchUp::Wanting => hash.add(1),
+            #[cfg(feature = "alloc")]
+            CatchUp::Stored(stored) => stored.fingerprint_words().for_each(|word| hash.add(word)),
             CatchUp::Sending(chunks) => {
                 chunks.fingerprint_words().for_each(|word| hash.add(word));
                 let late_from = chunks.news_at().plus(self.options.timing.election_min);

@@ -176,6 +176,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 invariant!(self, is_ordered, Violation::Progress);
                 if !has_log {
                     self.end_sending(peer, matched);
+                    #[cfg(feature = "alloc")]
+                    if is_news {
+                        self.on_stored_matched(peer);
+                    }
                 }
                 self.on_matched(peer, is_news);
                 if let AppendOutcome::Committed { committed, .. } = reply.outcome {
@@ -248,6 +252,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// 5.3).
     fn on_mismatch(&mut self, peer: usize, echo: u64, hint: EntryId) {
         count(&mut self.counters.mismatches);
+        #[cfg(feature = "alloc")]
+        if self.is_sent_stored(peer) {
+            return self.catch_up(peer, hint);
+        }
         let agreed = self.log.last_index_at_or_below(hint.index, hint.term);
         let EntryId { term: base_term, index: base } = self.log.base();
         let limits = self.retransmission();
@@ -261,8 +269,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         // Its entry at our base, if it has one, is from an earlier term.
         let lacks_base = hint.index < base || hint.term < base_term;
         if lacks_base && progress.matched < base {
-            count(&mut self.counters.too_far_behind);
-            return self.begin_sending(peer);
+            return self.catch_up(peer, hint);
         }
         let from = agreed.index.max(progress.matched).max(base).next();
         // If we have the hinted entry too, the logs match up to it and no probe is needed.
@@ -283,6 +290,18 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         progress.go_back(from.min(progress.next), probe, link.number);
         self.sends.insert(peer);
+    }
+
+    /// Serves a follower that lacks entries which the log has dropped.
+    #[inline]
+    #[cfg_attr(not(feature = "alloc"), expect(unused_variables, reason = "it gets a snapshot"))]
+    fn catch_up(&mut self, peer: usize, hint: EntryId) {
+        #[cfg(feature = "alloc")]
+        if self.begin_stored(peer, hint) {
+            return;
+        }
+        count(&mut self.counters.too_far_behind);
+        self.begin_sending(peer);
     }
 
     /// Commits the last entry of our term that a quorum holds durably (section 5.4.2), and with it
@@ -412,6 +431,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 self.chunks.insert(peer);
             } else {
                 progress.path.on_silence();
+            }
+            #[cfg(feature = "alloc")]
+            if let CatchUp::Stored(stored) = &mut progress.catch_up {
+                stored.on_loss();
+                self.chunks.insert(peer);
             }
             if progress.has_in_flight() {
                 count(&mut self.counters.retransmissions);

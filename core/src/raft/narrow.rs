@@ -4,7 +4,6 @@ use rand_core::Rng;
 
 use super::Raft;
 use super::role::Role;
-use super::send_snapshot::CatchUp;
 use crate::log::Memory;
 use crate::seal::Seal;
 use crate::types::NodeId;
@@ -38,7 +37,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let followers = followers.filter(|(peer, _)| self.followers.contains(*peer));
         followers.filter(|(_, (progress, _))| progress.path.is_narrow()).map(
             |(_, (progress, link))| {
-                let is_sent_entries = matches!(progress.catch_up, CatchUp::Log);
+                let is_sent_entries = progress.catch_up.is_by_appends();
                 let blocked_by = progress.path.blocked_by().filter(|_| is_sent_entries);
                 NarrowPath { to: link.id, datagram: progress.path.for_chunks(), blocked_by }
             },

@@ -344,6 +344,25 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> SendChunk<'_, M, R, S, N> {
         let space = buffer.get_mut(..needed).ok_or(BufferTooSmall { needed })?;
         Ok(self.raft.write_chunk(self.peer, space, read).unwrap_or(0))
     }
+
+    /// Whether the follower is due entries from the storage, instead of a chunk. That happens only in a
+    /// [`Node`](crate::Node).
+    #[cfg(feature = "alloc")]
+    pub(crate) fn is_of_entries(&self) -> bool {
+        self.raft.is_sent_stored(self.peer)
+    }
+
+    /// Like [`write`](Self::write), for those entries.
+    #[cfg(feature = "alloc")]
+    pub(crate) fn write_entries(
+        self,
+        buffer: &mut [u8],
+        storage: &mut impl crate::storage::Storage,
+    ) -> Result<usize, BufferTooSmall> {
+        let needed = usize::from(self.raft.options.datagram);
+        let space = buffer.get_mut(..needed).ok_or(BufferTooSmall { needed })?;
+        Ok(self.raft.write_stored(self.peer, space, storage).unwrap_or(0))
+    }
 }
 
 impl<'r, M, R, S, const N: usize> Apply<'r, M, R, S, N> {

@@ -159,7 +159,7 @@ impl Progress {
     /// last entry sent, so that the reply reveals a loss.
     #[inline]
     pub(crate) fn heartbeat_entry(&self) -> Index {
-        let is_asked = self.path.in_doubt != 0 && matches!(self.catch_up, CatchUp::Log);
+        let is_asked = self.path.in_doubt != 0 && self.catch_up.is_by_appends();
         if is_asked { self.matched.max(self.next.previous()) } else { self.matched }
     }
 

@@ -133,6 +133,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 self.log.bytes_between(progress.oldest.previous(), progress.next.previous()),
             ),
             CatchUp::Wanting => (0, 0),
+            #[cfg(feature = "alloc")]
+            CatchUp::Stored(stored) => {
+                (progress.next.since(progress.oldest), stored.in_flight(self.options.window_bytes))
+            }
         };
         (u32::try_from(count).unwrap_or(u32::MAX), u32::try_from(bytes).unwrap_or(u32::MAX))
     }

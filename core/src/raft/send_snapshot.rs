@@ -29,15 +29,25 @@ pub(crate) enum CatchUp {
     Wanting,
     /// A snapshot is being sent.
     Sending(ChunkProgress),
+    /// From the entries in the storage.
+    #[cfg(feature = "alloc")]
+    Stored(super::stored::Stored),
 }
 
 impl CatchUp {
+    /// Whether the follower is sent entries, as opposed to a snapshot.
+    pub(crate) const fn is_by_appends(&self) -> bool {
+        !matches!(self, Self::Wanting | Self::Sending(_))
+    }
+
     /// How many heartbeats of loss it takes to reduce the datagram size; `None` if that would not
     /// help. Transfers wait longer, because a follower answers no chunk while its storage is busy,
     /// and starts over when the chunk size changes.
     pub(crate) const fn patience(&self) -> Option<u8> {
         match self {
             Self::Log | Self::Wanting => Some(3),
+            #[cfg(feature = "alloc")]
+            Self::Stored(_) => Some(3),
             Self::Sending(chunks) if chunks.is_whole() => None,
             Self::Sending(chunks) if chunks.has_begun() => Some(240),
             Self::Sending(_) => Some(32),
@@ -49,7 +59,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Starts sending a snapshot to a follower that lacks compacted entries.
     pub(super) fn begin_sending(&mut self, peer: usize) {
         let base = self.log.base().index;
-        let name = self.snapshot.filter(|name| name.last.index >= base);
+        let name = self.snapshot.filter(|name| name.last.index >= self.oldest_snapshot_for(peer));
         let Some(link) = self.links.get(peer) else { return };
         let (number, now) = (link.number, self.now);
         let chunk_bytes = self.chunk_bytes(peer, link.sizes.datagram);
@@ -66,7 +76,17 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// After compaction, starts a snapshot for every follower that needs the dropped entries.
+    /// Where a snapshot must end at the earliest, for this follower to gain from it and continue.
+    #[inline]
+    fn oldest_snapshot_for(&self, peer: usize) -> Index {
+        let base = self.log.base().index;
+        match (self.floor(), self.role.progress(peer)) {
+            (Some(floor), Some(progress)) => floor.max(progress.matched.next()).min(base),
+            (None, _) | (_, None) => base,
+        }
+    }
+
+    /// After compaction, attends to every follower that needs the dropped entries.
     pub(super) fn catch_up_stragglers(&mut self) {
         let (base, followers) = (self.log.base().index, self.followers);
         for peer in (0..self.links.len()).filter(|peer| followers.contains(*peer)) {
@@ -76,15 +96,24 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             let Some(progress) = self.role.progress(peer) else { continue };
             match progress.catch_up {
                 CatchUp::Log if progress.next <= base => {
-                    let is_heard = self.is_recent(progress.heard_at);
-                    self.restart_transfer(peer, is_heard && progress.matched > Index::ZERO);
+                    let had_progress =
+                        self.is_recent(progress.heard_at) && progress.matched > Index::ZERO;
+                    #[cfg(feature = "alloc")]
+                    if self.begin_stored_after(peer, progress.next.previous()) {
+                        continue;
+                    }
+                    self.restart_transfer(peer, had_progress);
                 }
-                CatchUp::Sending(chunks) if chunks.name.last.index < base => {
+                CatchUp::Sending(chunks)
+                    if chunks.name.last.index < self.oldest_snapshot_for(peer) =>
+                {
                     self.restart_transfer(peer, chunks.has_begun());
                 }
                 // Its heartbeats must name an entry that the log still has.
                 CatchUp::Wanting => self.begin_sending(peer),
                 CatchUp::Log | CatchUp::Sending(_) => {}
+                #[cfg(feature = "alloc")]
+                CatchUp::Stored(_) => {}
             }
         }
     }
@@ -104,6 +133,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             CatchUp::Log => progress.start_over(),
             CatchUp::Sending(_) => self.begin_sending(peer),
             CatchUp::Wanting => {}
+            // Its timer resends them.
+            #[cfg(feature = "alloc")]
+            CatchUp::Stored(_) => {}
         }
     }
 
@@ -168,7 +200,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Retries a failed read when the timer expires.
     #[cold]
-    fn retry_chunks_later(&mut self, peer: usize) {
+    pub(super) fn retry_chunks_later(&mut self, peer: usize) {
         let (now, limits) = (self.now, self.retransmission());
         if let Some(progress) = self.role.progress_mut(peer) {
             progress.timer.start(now, limits);
@@ -176,12 +208,18 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    fn on_chunk_sent(&mut self, peer: usize, number: u64, chunk: u32, length: usize) {
-        let (now, limits) = (self.now, self.retransmission());
+    /// Counts a datagram against the quota, and gives the next follower its turn.
+    #[inline]
+    pub(super) fn charge_quota(&mut self, peer: usize) {
         let Role::Leader(leader) = &mut self.role else { return };
         leader.chunks_left = leader.chunks_left.saturating_sub(1);
         leader.chunk_turn = u8::try_from(peer.saturating_add(1)).unwrap_or(0);
-        let Some(progress) = leader.progress.get_mut(peer) else { return };
+    }
+
+    fn on_chunk_sent(&mut self, peer: usize, number: u64, chunk: u32, length: usize) {
+        let (now, limits) = (self.now, self.retransmission());
+        self.charge_quota(peer);
+        let Some(progress) = self.role.progress_mut(peer) else { return };
         let CatchUp::Sending(chunks) = &mut progress.catch_up else { return };
         chunks.on_sent(chunk, now);
         let has_more = chunks.due().is_some();
@@ -304,6 +342,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     #[inline]
     pub(super) fn end_sending(&mut self, peer: usize, matched: Index) {
         let base = self.log.base().index;
+        #[cfg(feature = "alloc")]
+        if self.is_sent_stored(peer) || matched < base && self.begin_stored_after(peer, matched) {
+            return;
+        }
         let Some(progress) = self.role.progress_mut(peer) else { return };
         if !matches!(progress.catch_up, CatchUp::Log) && matched >= base {
             progress.catch_up = CatchUp::Log;

@@ -160,6 +160,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             saving: None,
             snapshot_retry_at: Ticks(0),
             incoming: None,
+            #[cfg(feature = "alloc")]
+            floor: None,
             now: Ticks(0),
             told: Told::default(),
             wake: Ticks(0),

@@ -74,6 +74,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             let Some(progress) = self.role.progress(peer) else { continue };
             match progress.catch_up {
                 CatchUp::Log => {}
+                #[cfg(feature = "alloc")]
+                CatchUp::Stored(_) => {}
                 CatchUp::Wanting => self.begin_sending(peer),
                 CatchUp::Sending(chunks) => self.restart_transfer(peer, chunks.has_begun()),
             }

@@ -170,15 +170,18 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             self.sends.remove(peer);
             return None;
         }
-        let base = self.log.base().index;
-        let prev = if has_entries { from.previous() } else { progress.heartbeat_entry().max(base) };
-        let Some(term) = self.log.term_at(prev) else {
-            self.poison(Violation::MissingEntry);
-            return None;
+        let index = if has_entries { from.previous() } else { progress.heartbeat_entry() };
+        let prev = match self.log.term_at(index) {
+            Some(term) => EntryId { term, index },
+            None if !has_entries && index < self.log.base().index => self.heartbeat_below(progress),
+            None => {
+                self.poison(Violation::MissingEntry);
+                return None;
+            }
         };
         let append = Append {
             term: self.hard.term,
-            prev: EntryId { term, index: prev },
+            prev,
             commit: self.commit,
             everywhere: self.held_everywhere(leader),
             run,
@@ -199,6 +202,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             self.on_large_sent(peer, number, length, is_beat);
         }
         Some(length)
+    }
+
+    /// The entry that a heartbeat names to a follower that has not acknowledged our base.
+    #[inline]
+    fn heartbeat_below(&self, progress: &Progress) -> EntryId {
+        match &progress.catch_up {
+            CatchUp::Log | CatchUp::Wanting | CatchUp::Sending(_) => self.log.base(),
+            #[cfg(feature = "alloc")]
+            CatchUp::Stored(stored) => stored.heartbeat_entry(progress),
+        }
     }
 
     /// The last entry to send to a follower. A non-voter gets only committed entries. Otherwise it
@@ -314,7 +327,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// A large datagram does not count as a heartbeat: the path may drop it, and the follower would
     /// campaign.
     #[cold]
-    fn on_large_sent(&mut self, peer: usize, number: u64, length: usize, is_beat: bool) {
+    pub(super) fn on_large_sent(&mut self, peer: usize, number: u64, length: usize, is_beat: bool) {
         let last = self.log.last().index;
         let Some(progress) = self.role.progress_mut(peer) else { return };
         progress.path.on_large(number, length, progress.next <= last);

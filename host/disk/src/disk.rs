@@ -7,11 +7,12 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use coracle::{
-    Contents, HardState, Persisted, Place, Receipt, SaveOutcome, Saving, Snapshot, SnapshotName,
-    Source, Staging, Storage, Summary, Write,
+    Contents, EntryId, HardState, Index, Persisted, Place, Receipt, SaveOutcome, Saving, Snapshot,
+    SnapshotName, Source, Staging, Storage, StoredEntries, Summary, Write,
 };
 
 use crate::ahead::ReadAhead;
+use crate::entries::EntryReader;
 use crate::error::DiskError;
 use crate::files::Files;
 use crate::format::Identity;
@@ -21,6 +22,7 @@ use crate::medium::{Batch, Medium};
 use crate::names::{SNAPSHOT, STAGED};
 use crate::options::Options;
 use crate::recovered::{Kept, Recovered};
+use crate::retention::Wishes;
 use crate::snapshot::{self, Blocks, FileSource, SnapshotMeta, SnapshotReader};
 use crate::stepper::{Mode, Stepper};
 use crate::sums::Sums;
@@ -49,6 +51,7 @@ pub struct Disk<F: Files> {
     staged: Option<Staged<F>>,
     /// An abandoned snapshot. Its file must be gone before the next one is created.
     removal: Option<Removal>,
+    entries: EntryReader<F>,
     growth: Growth,
     was_long: bool,
 }
@@ -134,7 +137,9 @@ impl<F: Files> Disk<F> {
             Some(_) => Some(KeptSnapshot::File(ReadAhead::new(snapshot::read(&files)?.1, mode))),
         };
         let snapshot = recovered.snapshot.as_ref().map_or(0, |kept| kept.length);
-        let growth = Growth::new(snapshot, recovered.run.len() as u64, medium.is_long());
+        let logged = (recovered.run.len() as u64, recovered.last.index.since(recovered.base.index));
+        let growth = Growth::new(snapshot, logged, medium.is_long());
+        let entries = EntryReader::new(files.clone(), medium.catalog(), mode);
         let was_long = medium.was_long();
         let shared = Shared::new(medium, mode);
         let disk = Self {
@@ -145,6 +150,7 @@ impl<F: Files> Disk<F> {
             kept,
             staged: None,
             removal: None,
+            entries,
             growth,
             was_long,
         };
@@ -292,6 +298,18 @@ impl<F: Files> Disk<F> {
         }
     }
 
+    /// Returns the reason that entries could not be read for a follower, once. The node carries on: the
+    /// follower gets a snapshot, and a new one replaces the damaged segment.
+    pub fn take_damage(&mut self) -> Option<DiskError> {
+        self.growth.is_damaged |= self.entries.damage.is_some();
+        self.entries.damage.take()
+    }
+
+    /// Whether the segments still hold the log that a leader's snapshot replaces.
+    const fn is_installing(&self) -> bool {
+        matches!(self.kept, Some(KeptSnapshot::Memory(_)))
+    }
+
     /// Reads from the kept snapshot, blocking for at most a few milliseconds. Returns false on a
     /// timeout: `into` is then invalid, and the read continues in the background for a later call.
     ///
@@ -327,6 +345,24 @@ impl<F: Files> Storage for Disk<F> {
         self.growth.is_snapshot_due()
     }
 
+    fn floor(&self) -> Option<EntryId> {
+        (!self.is_installing()).then(|| self.entries.floor())
+    }
+
+    fn read_entries(&mut self, at: EntryId, upto: Index, limit: usize) -> StoredEntries<'_> {
+        if self.is_installing() {
+            return StoredEntries::Gone;
+        }
+        self.entries.read(at, upto, limit, MAX_WAIT)
+    }
+
+    fn report_followers(&mut self, held: Index, is_sending: bool) {
+        self.growth.is_sent = is_sending;
+        self.growth.is_damaged |= self.entries.damage.is_some();
+        self.entries.release(held);
+        self.shared.release(held);
+    }
+
     fn persist(&mut self, write: &Write<'_>, receipt: Receipt) -> Result<Persisted, DiskError> {
         let [front, back] = write.runs;
         let mut runs = Vec::with_capacity(1);
@@ -334,8 +370,8 @@ impl<F: Files> Storage for Disk<F> {
             let mut run = Vec::with_capacity(front.len() + back.len());
             run.extend(front);
             run.extend(back);
-            self.growth.on_logged(run.len() as u64);
-            self.shared.want_long_log(self.growth.space_wanted());
+            self.growth.on_logged(run.len() as u64, write.last.index.next().since(write.first));
+            self.shared.want_long_log(self.growth.space_wanted(), self.growth.budget());
             runs.push((write.first, run));
         }
         self.shared.submit(Batch { hard: write.hard, runs }, receipt)?;
@@ -367,11 +403,11 @@ impl<F: Files> Storage for Disk<F> {
         self.removal = None;
         self.stepper.iter().for_each(Stepper::flush);
         let saved = self.shared.after_all(|medium| {
-            medium.want_long_log(None);
+            medium.set_wishes(Wishes::default());
             medium.found_summed(hard, snapshot, contents)
         })?;
         if let Some((_, sums)) = &saved {
-            self.growth = Growth::new(sums.length(), 0, false);
+            self.growth = Growth::new(sums.length(), (0, 0), false);
         }
         Ok(self.on_saved(saved))
     }
@@ -423,7 +459,7 @@ impl<F: Files> Storage for Disk<F> {
         // Close the old file first, so that its space is free when the log restarts.
         self.replace_kept(KeptSnapshot::Memory(Arc::clone(&gathered)));
         self.growth.on_replaced(length);
-        self.shared.want_long_log(self.growth.space_wanted());
+        self.shared.want_long_log(self.growth.space_wanted(), self.growth.budget());
         let meta = SnapshotMeta::of(snapshot);
         self.shared.install(Complete { gathered, room, meta, summary }, receipt)?;
         Ok(Persisted::Submitted)

@@ -7,37 +7,46 @@ pub(crate) struct Growth {
     pub(crate) memory: Option<u64>,
     /// Whether the segment being written is marked as long.
     pub(crate) is_marked: bool,
+    /// Whether a follower is receiving the snapshot.
+    pub(crate) is_sent: bool,
+    /// Whether a segment is damaged, so that a restart might fail without a new snapshot.
+    pub(crate) is_damaged: bool,
     snapshot: u64,
     logged: u64,
-    /// How much of `logged` the snapshot being saved covers.
-    covered: u64,
+    entries: u64,
+    /// How much of `logged` and `entries` the snapshot being saved covers.
+    covered: (u64, u64),
 }
 
 impl Growth {
-    pub(crate) const fn new(snapshot: u64, logged: u64, is_marked: bool) -> Self {
-        Self { memory: None, is_marked, snapshot, logged, covered: 0 }
+    pub(crate) const fn new(snapshot: u64, (logged, entries): (u64, u64), is_marked: bool) -> Self {
+        let (is_sent, is_damaged, covered) = (false, false, (0, 0));
+        Self { memory: None, is_marked, is_sent, is_damaged, snapshot, logged, entries, covered }
     }
 
     pub(crate) const fn snapshot_bytes(&self) -> u64 {
         self.snapshot
     }
 
-    pub(crate) const fn on_logged(&mut self, bytes: u64) {
+    pub(crate) const fn on_logged(&mut self, bytes: u64, entries: u64) {
         self.logged += bytes;
+        self.entries += entries;
     }
 
     pub(crate) const fn on_submitted(&mut self) {
-        self.covered = self.logged;
+        self.covered = (self.logged, self.entries);
     }
 
     pub(crate) const fn on_saved(&mut self, length: u64) {
-        self.snapshot = length;
-        self.logged = self.logged.saturating_sub(self.covered);
+        (self.snapshot, self.is_damaged) = (length, false);
+        self.logged = self.logged.saturating_sub(self.covered.0);
+        self.entries = self.entries.saturating_sub(self.covered.1);
     }
 
     /// Records a snapshot that has replaced the whole log.
     pub(crate) const fn on_replaced(&mut self, length: u64) {
-        (self.snapshot, self.logged, self.covered) = (length, 0, 0);
+        (self.snapshot, self.is_damaged) = (length, false);
+        (self.logged, self.entries, self.covered) = (0, 0, (0, 0));
     }
 
     /// The free bytes that a long log needs, if the state is large enough for one. Each entry may
@@ -51,25 +60,37 @@ impl Growth {
     /// not, and so its full log slows the clients down.
     #[inline]
     pub(crate) fn is_long(&self) -> bool {
-        let is_within =
-            |memory| self.snapshot > memory && self.logged < 2 * (self.snapshot + memory);
-        self.is_marked && self.memory.is_some_and(is_within)
+        self.is_marked && self.logged < self.budget()
+    }
+
+    /// The most bytes that a long log may take; zero if the state is too small for one.
+    #[inline]
+    pub(crate) fn budget(&self) -> u64 {
+        let memory = self.memory.filter(|memory| self.snapshot > *memory);
+        memory.map_or(0, |memory| 2 * (self.snapshot + memory))
     }
 
     /// A snapshot starts at two thirds of the state's size. With the entries that arrive while it
-    /// is written, a restart then reads no more log than state.
+    /// is written, a restart then reads no more log than state. Small entries take longer to replay, so
+    /// their number counts too. A new snapshot cuts a transfer off, which therefore doubles both limits.
     #[inline]
     pub(crate) const fn is_snapshot_due(&self) -> bool {
-        self.logged >= self.snapshot / 3 * 2
+        let times = if self.is_sent { 2 } else { 1 };
+        self.logged >= self.snapshot / 3 * 2 * times
+            || self.entries >= REPLAYED_ENTRIES * times
+            || self.is_damaged
     }
 }
+
+/// Replaying this many takes some seconds.
+const REPLAYED_ENTRIES: u64 = 2_000_000;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn allowed(snapshot: u64) -> Growth {
-        Growth { memory: Some(100), ..Growth::new(snapshot, 0, true) }
+        Growth { memory: Some(100), ..Growth::new(snapshot, (0, 0), true) }
     }
 
     #[test]
@@ -84,24 +105,42 @@ mod tests {
     #[test]
     fn entries_that_arrive_during_a_snapshot_count_towards_the_next() {
         let mut growth = allowed(900);
-        growth.on_logged(599);
+        growth.on_logged(599, 1);
         assert!(!growth.is_snapshot_due());
-        growth.on_logged(1);
+        growth.on_logged(1, 1);
         assert!(growth.is_snapshot_due());
         growth.on_submitted();
-        growth.on_logged(599);
+        growth.on_logged(599, 1);
         growth.on_saved(900);
         assert!(!growth.is_snapshot_due());
-        growth.on_logged(1);
+        growth.on_logged(1, 1);
         assert!(growth.is_snapshot_due());
+    }
+
+    #[test]
+    fn a_snapshot_is_due_by_bytes_or_by_entries_and_twice_as_late_during_a_transfer() {
+        for (bytes, entries) in [(600 << 20, 1), (1, REPLAYED_ENTRIES)] {
+            let mut growth = allowed(900 << 20);
+            growth.on_logged(bytes - 1, entries - 1);
+            assert!(!growth.is_snapshot_due());
+            growth.on_logged(1, 1);
+            assert!(growth.is_snapshot_due());
+            growth.is_sent = true;
+            assert!(!growth.is_snapshot_due());
+            growth.on_logged(bytes, entries);
+            assert!(growth.is_snapshot_due());
+            growth.on_submitted();
+            growth.on_saved(900 << 20);
+            assert!(!growth.is_snapshot_due());
+        }
     }
 
     #[test]
     fn the_log_stops_growing_at_twice_the_state_and_the_memory() {
         let mut growth = allowed(900);
-        growth.on_logged(1999);
+        growth.on_logged(1999, 1);
         assert!(growth.is_long());
-        growth.on_logged(1);
+        growth.on_logged(1, 1);
         assert!(!growth.is_long());
     }
 }

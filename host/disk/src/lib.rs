@@ -111,8 +111,10 @@
 
 mod ahead;
 mod ballot;
+mod catalog;
 mod disk;
 mod end;
+mod entries;
 mod entry;
 mod error;
 mod files;
@@ -126,6 +128,7 @@ mod names;
 mod options;
 mod plan;
 mod recovered;
+mod retention;
 mod saving;
 mod scan;
 mod set_aside;

@@ -2,6 +2,7 @@
 
 use coracle::{EntryId, Incarnation, Index};
 
+use crate::catalog::{Records, SharedCatalog};
 use crate::entry::{fitting, walk};
 use crate::error::DiskError;
 use crate::files::{File, Files, remove};
@@ -11,6 +12,7 @@ use crate::format::{
 };
 use crate::names::{SNAPSHOT, SPARE, segment_name};
 use crate::options::Options;
+use crate::scan::section;
 use crate::slots::Slots;
 
 /// The current segment, and its predecessors.
@@ -162,6 +164,7 @@ impl<F: Files> Log<F> {
         runs: impl Iterator<Item = (Index, &'a [u8])>,
         reserve: &mut Reserve<F>,
         slots: &mut Slots<F>,
+        catalog: &SharedCatalog,
     ) -> Result<(), DiskError> {
         let mut record = Record::new();
         for (first, run) in runs {
@@ -184,14 +187,15 @@ impl<F: Files> Log<F> {
                 first = first.plus(count);
                 rest = later;
                 if !rest.is_empty() {
-                    self.write(std::mem::replace(&mut record, Record::new()))?;
+                    self.write(std::mem::replace(&mut record, Record::new()), catalog)?;
                 }
             }
         }
-        if record.is_empty() { Ok(()) } else { self.write(record) }
+        if record.is_empty() { Ok(()) } else { self.write(record, catalog) }
     }
 
-    fn write(&mut self, record: Record) -> Result<(), DiskError> {
+    fn write(&mut self, record: Record, catalog: &SharedCatalog) -> Result<(), DiskError> {
+        let (start, length) = (self.offset, record.0.len());
         let bytes = record.finish(self.sequence, self.head.salt);
         self.file.write_at(self.offset, &bytes).map_err(|error| self.fail("written", error))?;
         self.file.sync().map_err(|error| self.fail("synced", error))?;
@@ -200,6 +204,13 @@ impl<F: Files> Log<F> {
         self.file.write_at(self.offset, &mark).map_err(|error| self.fail("written", error))?;
         self.is_settled = false;
         self.offset += MARK_BYTES as u64;
+        let SegmentHead { number: segment, salt, .. } = self.head;
+        let place = Records { segment, salt, sequence: self.sequence, start, end: self.offset };
+        let mut body = bytes.get(RECORD_HEAD_BYTES..length).unwrap_or_default();
+        while let Some((first, run, rest)) = section(body) {
+            catalog.lock().add(place, first, run);
+            body = rest;
+        }
         self.sequence += 1;
         Ok(())
     }
@@ -226,9 +237,9 @@ impl<F: Files> Log<F> {
         Ok(())
     }
 
-    /// Forgets the segments before this one, and returns their numbers for deletion.
-    pub(crate) fn take_before(&mut self, number: u64) -> impl Iterator<Item = u64> {
-        self.older.extract_if(.., move |(older, _)| *older < number).map(|(older, _)| older)
+    /// Forgets the segments before this one, and returns each with the highest index in it or before it.
+    pub(crate) fn take_before(&mut self, number: u64) -> impl Iterator<Item = (u64, Index)> {
+        self.older.extract_if(.., move |(older, _)| *older < number)
     }
 
     fn no_room(&self) -> DiskError {

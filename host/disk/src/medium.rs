@@ -2,6 +2,7 @@
 
 use coracle::{Contents, EntryId, HardState, Incarnation, Index, Snapshot, Summary};
 
+use crate::catalog::SharedCatalog;
 use crate::end::EndFile;
 use crate::error::DiskError;
 use crate::files::{File, Files, remove};
@@ -11,6 +12,7 @@ use crate::names::{SNAPSHOT, SNAPSHOT_NEW, SPARE, STAGED, STATE, STATE_NEW, segm
 use crate::options::Options;
 use crate::plan::{Outcome, Plan};
 use crate::recovered::{Found, Recovered, find};
+use crate::retention::{Covered, Wishes};
 use crate::slots::Slots;
 use crate::snapshot::CONTENTS_AT;
 
@@ -38,6 +40,9 @@ pub struct Medium<F: Files> {
     was_long: bool,
     /// Segments that are still to be deleted. It is harmless if a crash keeps them or brings them back.
     obsolete: Vec<u64>,
+    covered: Covered,
+    wishes: Wishes,
+    catalog: SharedCatalog,
 }
 
 struct Written<F: Files> {
@@ -73,9 +78,13 @@ impl<F: Files> Medium<F> {
             has_missed: false,
             was_long,
             obsolete: Vec::new(),
+            covered: Covered::default(),
+            wishes: Wishes::default(),
+            catalog: SharedCatalog::default(),
         };
         clear(&medium.files, &found.void)?;
-        let Found { recovered, slot, is_far_trusted, tail, next, .. } = found;
+        let Found { recovered, slot, is_far_trusted, tail, next, catalog, .. } = found;
+        *medium.catalog.lock() = catalog;
         match slot {
             Some(slot) => {
                 let slots = Slots::reopen(&medium.files, slot, is_far_trusted)?;
@@ -127,11 +136,12 @@ impl<F: Files> Medium<F> {
                 if let Some(hard) = hard.filter(|hard| *hard != written.slots.slot.hard) {
                     written.slots.set_hard(hard)?;
                 }
-                written.log.append(runs, &mut self.reserve, &mut written.slots)
+                written.log.append(runs, &mut self.reserve, &mut written.slots, &self.catalog)
             }
             (None, Some(hard)) => {
                 let mut written = self.begin(hard)?;
-                let done = written.log.append(runs, &mut self.reserve, &mut written.slots);
+                let done =
+                    written.log.append(runs, &mut self.reserve, &mut written.slots, &self.catalog);
                 self.written = Some(written);
                 done
             }
@@ -216,9 +226,42 @@ impl<F: Files> Medium<F> {
         }
         self.replace(SNAPSHOT_NEW)?;
         if let Some(written) = &mut self.written {
-            self.obsolete.extend(written.log.take_before(plan.segment()));
+            self.covered.extend(written.log.take_before(plan.segment()));
         }
+        self.release_covered();
         Ok(())
+    }
+
+    /// Leaves the covered segments that must go to [`sweep`](Self::sweep), and returns whether there are any.
+    pub(crate) fn release_covered(&mut self) -> bool {
+        let Some(written) = self.written.as_ref().filter(|_| self.released_at().is_some()) else {
+            return false;
+        };
+        let segment_bytes = self.reserve.options.segment_bytes;
+        let spare = match (self.wishes.space, self.files.free()) {
+            (None, _) => i128::MIN,
+            (Some(_), None) => 0,
+            // One batch may begin two segments, and those must still be long.
+            (Some(space), Some(free)) => {
+                let freed = self.obsolete.len() as u64 * segment_bytes;
+                i128::from(free) + i128::from(freed) - i128::from(space + 6 * segment_bytes)
+            }
+        };
+        let released =
+            self.covered.release(self.wishes, (written.log.number(), segment_bytes), spare);
+        let Some(last) = released.last() else { return false };
+        self.catalog.lock().forget_before(last + 1);
+        self.obsolete.extend(released);
+        true
+    }
+
+    /// See [`Covered::released_at`].
+    pub(crate) fn released_at(&self) -> Option<Index> {
+        self.covered.released_at()
+    }
+
+    pub(crate) fn catalog(&self) -> SharedCatalog {
+        self.catalog.clone()
     }
 
     /// Deletes up to `count` obsolete segments, and returns whether more are left.
@@ -282,7 +325,9 @@ impl<F: Files> Medium<F> {
     fn restart_log_after(&mut self, base: EntryId) -> Result<(), DiskError> {
         let Some(Written { mut slots, mut log }) = self.written.take() else { return Ok(()) };
         let number = log.number() + 1;
-        self.obsolete.extend(log.take_before(number));
+        self.catalog.lock().reset(base);
+        self.obsolete.extend(self.covered.take_all());
+        self.obsolete.extend(log.take_before(number).map(|(number, _)| number));
         self.sweep(usize::MAX)?;
         // A deleted file's space is freed only once it is closed, and the next segment may need it.
         drop(log);
@@ -393,6 +438,9 @@ impl<F: Files> Medium<F> {
     /// Allocates the next segment early if space is plentiful, and otherwise when it is needed.
     /// A burst of commands that outruns the allocation is refused, and forces a snapshot.
     pub(crate) fn allocate(&mut self) -> Result<(), DiskError> {
+        if !self.is_prepared() && self.release_covered() {
+            self.sweep(usize::MAX)?;
+        }
         let is_due = !self.is_prepared() || self.is_running_low() && self.reserve.has_plenty()?;
         if is_due { self.prepare() } else { Ok(()) }
     }
@@ -426,9 +474,10 @@ impl<F: Files> Medium<F> {
         usable.saturating_sub(self.reserve.options.margin())
     }
 
-    /// Makes new segments long if this many bytes are free, or with `None` never.
-    pub(crate) const fn want_long_log(&mut self, space: Option<u64>) {
-        self.reserve.long_log_space = space;
+    /// Sets whether new segments are long, and which covered ones stay.
+    pub(crate) const fn set_wishes(&mut self, wishes: Wishes) {
+        self.reserve.long_log_space = wishes.space;
+        self.wishes = wishes;
     }
 
     /// Whether the current segment belongs to a long log.

@@ -2,6 +2,7 @@
 
 use coracle::{EntryId, HardState, Index, Members, Saved, Term};
 
+use crate::catalog::Catalog;
 use crate::end::{self};
 use crate::entry::walk;
 use crate::error::{Damage, DiskError};
@@ -75,6 +76,8 @@ pub(crate) struct Found {
     pub(crate) void: Vec<u64>,
     /// Whether a segment that is still needed belongs to a long log.
     pub(crate) is_long: bool,
+    /// The places of the recovered entries.
+    pub(crate) catalog: Catalog,
 }
 
 impl Recovered {
@@ -112,6 +115,7 @@ struct Replay {
     /// The highest index seen so far.
     highest: Index,
     is_long: bool,
+    catalog: Catalog,
 }
 
 pub(crate) fn find<F: Files>(files: &F) -> Result<Found, DiskError> {
@@ -153,6 +157,11 @@ pub(crate) fn find<F: Files>(files: &F) -> Result<Found, DiskError> {
     let base = replay.rebase(files, head.as_ref(), may_begin, from)?;
     check_terms(files, &replay, slot.hard.term)?;
     let last = replay.last(base);
+    if last == base {
+        replay.catalog.reset(base);
+    } else {
+        replay.catalog.begin_at(base);
+    }
     if let Some(tail) = &mut tail {
         tail.last = last;
         summary.torn = tail.torn;
@@ -176,6 +185,7 @@ pub(crate) fn find<F: Files>(files: &F) -> Result<Found, DiskError> {
         next: SegmentStart::fresh(from),
         void,
         is_long: replay.is_long,
+        catalog: replay.catalog,
     })
 }
 
@@ -209,6 +219,7 @@ fn without_state<F: Files>(
         next: SegmentStart::fresh(1),
         void,
         is_long: false,
+        catalog: Catalog::default(),
     })
 }
 
@@ -361,7 +372,11 @@ impl Replay {
     }
 
     /// Applies a run, which replaces all entries from its first index.
-    fn take(&mut self, file: &str, (first, run, offset): Section<'_>) -> Result<(), Damage> {
+    fn take(
+        &mut self,
+        file: &str,
+        (first, run, offset, record): Section<'_>,
+    ) -> Result<(), Damage> {
         let damage = |offset, what: String| Damage { file: file.to_owned(), offset, what };
         if first == Index::ZERO || first > self.end().next() {
             let what = format!("entry {first} follows entry {}", self.end());
@@ -381,6 +396,7 @@ impl Replay {
             self.ends.push((self.run.len(), entry.id.term));
         }
         self.highest = self.highest.max(self.end());
+        self.catalog.add(record, first, run);
         Ok(())
     }
 

@@ -6,6 +6,7 @@
 
 use coracle::Index;
 
+use crate::catalog::Records;
 use crate::error::Damage;
 use crate::format::{
     ALIGN, MARK_BYTES, RECORD_HEAD_BYTES, RecordHead, SECTION_BYTES, SEGMENT_HEAD_BYTES,
@@ -25,8 +26,8 @@ pub(crate) struct End {
     pub(crate) torn: u64,
 }
 
-/// A run's first index, its entries, and its offset in the file.
-pub(crate) type Section<'a> = (Index, &'a [u8], u64);
+/// A run's first index, its entries, its offset in the file, and its record.
+pub(crate) type Section<'a> = (Index, &'a [u8], u64, Records);
 
 /// Parses a segment. `following` is the next segment's first sequence number, if there is a next
 /// segment; all earlier records must then be present.
@@ -48,11 +49,13 @@ pub(crate) fn scan(
     while let Some((body, behind)) = record(bytes, at, head.salt, sequence) {
         let mut from = at + RECORD_HEAD_BYTES;
         let mut rest = body;
+        let (start, end) = (to_u64(at), to_u64(behind));
+        let record = Records { segment: head.number, salt: head.salt, sequence, start, end };
         while !rest.is_empty() {
             let section =
                 section(rest).ok_or_else(|| damage(from, "a run of entries is malformed"))?;
             let (first, run, more) = section;
-            take((first, run, to_u64(from + SECTION_BYTES)))?;
+            take((first, run, to_u64(from + SECTION_BYTES), record))?;
             from += rest.len() - more.len();
             rest = more;
         }
@@ -73,6 +76,24 @@ pub(crate) fn scan(
     Ok(End { offset, last_at, sequence, torn: to_u64(written) })
 }
 
+/// The runs in consecutive records, each with its first index, up to the first damage.
+pub(crate) fn sections(
+    bytes: &[u8],
+    salt: u64,
+    mut sequence: u64,
+) -> impl Iterator<Item = (Index, &[u8])> {
+    let (mut at, mut body) = (0, &[][..]);
+    std::iter::from_fn(move || {
+        while body.is_empty() {
+            (body, at) = record(bytes, at, salt, sequence)?;
+            sequence += 1;
+        }
+        let (first, run, rest) = section(body)?;
+        body = rest;
+        Some((first, run))
+    })
+}
+
 /// Returns the body of the record with this sequence number, and the offset of the next record.
 fn record(bytes: &[u8], at: usize, salt: u64, sequence: u64) -> Option<(&[u8], usize)> {
     let head = RecordHead::decode(bytes.get(at..)?, salt)?;
@@ -83,7 +104,8 @@ fn record(bytes: &[u8], at: usize, salt: u64, sequence: u64) -> Option<(&[u8], u
     is_whole.then(|| (body, from + length.next_multiple_of(ALIGN) + MARK_BYTES))
 }
 
-fn section(body: &[u8]) -> Option<(Index, &[u8], &[u8])> {
+/// Splits a record's body into its first run's index, that run, and the rest.
+pub(crate) fn section(body: &[u8]) -> Option<(Index, &[u8], &[u8])> {
     let (first, rest) = body.split_first_chunk()?;
     let (length, rest) = rest.split_first_chunk()?;
     let length = usize::try_from(u64::from_le_bytes(*length)).ok()?;

@@ -161,6 +161,7 @@ impl Recovered {
     }
 
     /// Applies the committed entries to a node that has restored the snapshot, and loads the rest.
+    /// The latest ones stay in its log, for members that lag.
     ///
     /// # Errors
     /// [`RaftError`]. The node must not be used, and the directory is unchanged.
@@ -174,16 +175,30 @@ impl Recovered {
         node: &mut Node<P, MEMBERS, SESSIONS, PENDING>,
     ) -> Result<(), RaftError> {
         let commit = self.hard.map_or(Index::ZERO, |hard| hard.commit);
-        let entries = walk(&self.run, self.base.index.next()).flatten();
-        let bytes = entries.take_while(|it| it.id.index <= commit).map(|it| it.bytes.len()).sum();
-        let (mut committed, later) = self.run.split_at(bytes);
+        // Half of the log is certain to fit.
+        let raft = node.raft();
+        let servers = raft.configuration().members.iter().filter(|it| !it.is_witness());
+        let logs = servers.map(|it| it.sizes.log).chain([raft.sizes().log]);
+        let bytes = logs.clone().map(|log| log.bytes() / 2).min().unwrap_or(0);
+        let slots = logs.map(|log| log.slots() as u64 / 2).min().unwrap_or(0);
+        let mut dropped = 0;
+        for entry in walk(&self.run, self.base.index.next()).flatten() {
+            let fits =
+                self.run.len() - dropped <= bytes && self.last.index.since(entry.id.index) < slots;
+            if fits || entry.id.index > commit {
+                break;
+            }
+            dropped += entry.bytes.len();
+        }
+        let (mut committed, later) = self.run.split_at(dropped);
         while !committed.is_empty() {
             // The log validates all of a run, however little of it fits.
             let (now, rest) = committed.split_at(fitting(committed, REPLAY_BYTES).0);
             node.replay(now)?;
             committed = rest;
         }
-        Ok(node.recover_entries(|_, load| load(later))?)
+        node.recover_entries(|_, load| load(later))?;
+        Ok(node.replay_loaded()?)
     }
 }
 

@@ -11,9 +11,12 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use coracle::Index;
+
 use crate::error::DiskError;
 use crate::files::{File, Files};
 use crate::medium::{Batch, Medium};
+use crate::retention::Wishes;
 use crate::saving::PendingSave;
 use crate::snapshot::{Blocks, SnapshotMeta};
 use crate::stepper::Mode;
@@ -28,8 +31,10 @@ pub(crate) struct Shared<F: Files, T> {
     changed: Condvar,
     /// Locked during writes.
     medium: Mutex<Medium<F>>,
-    /// The free bytes that a long log needs; zero if none is wanted.
+    /// The fields of [`Wishes`]. The space is zero if no long log is wanted.
     long_log_space: AtomicU64,
+    budget: AtomicU64,
+    held: AtomicU64,
     pub(crate) mode: Mode,
 }
 
@@ -43,6 +48,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
             room_after_install: medium.room_after_install(),
             is_out_of_space: medium.is_out_of_space(),
             is_long: medium.is_long(),
+            released_at: None,
             is_writing: false,
             is_saving: false,
             is_closed: false,
@@ -50,12 +56,13 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
             is_awaited: false,
             needs_wake: false,
         };
-        let (changed, long_log_space) = (Condvar::new(), AtomicU64::new(0));
         Arc::new(Self {
             queue: Mutex::new(queue),
-            changed,
+            changed: Condvar::new(),
             medium: Mutex::new(medium),
-            long_log_space,
+            long_log_space: AtomicU64::new(0),
+            budget: AtomicU64::new(0),
+            held: AtomicU64::new(0),
             mode,
         })
     }
@@ -139,9 +146,20 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         Ok((std::mem::replace(&mut queue.news, News::none()), queue.is_long))
     }
 
-    /// See [`Medium::want_long_log`].
-    pub(crate) fn want_long_log(&self, space: Option<u64>) {
+    /// See [`Wishes`].
+    pub(crate) fn want_long_log(&self, space: Option<u64>, budget: u64) {
         self.long_log_space.store(space.unwrap_or(0), Ordering::Relaxed);
+        self.budget.store(budget, Ordering::Relaxed);
+    }
+
+    /// Records that every member holds the entries up to here, and has their covered segments deleted.
+    pub(crate) fn release(&self, held: Index) {
+        self.held.store(held.0, Ordering::Relaxed);
+        let mut queue = self.queue();
+        if queue.released_at.take_if(|index| *index <= held).is_some() {
+            queue.jobs.push_back(Job::Sweep);
+            self.wake_writer(queue);
+        }
     }
 
     pub(crate) fn room(&self) -> u64 {
@@ -246,8 +264,16 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         saving: &mut Option<PendingSave<F>>,
         news: &mut News<F, T>,
     ) -> Result<(), DiskError> {
-        let space = self.long_log_space.load(Ordering::Relaxed);
-        medium.want_long_log((space > 0).then_some(space));
+        let [space, budget, held] =
+            [&self.long_log_space, &self.budget, &self.held].map(|it| it.load(Ordering::Relaxed));
+        medium.set_wishes(Wishes {
+            space: (space > 0).then_some(space),
+            budget,
+            held: Index(held),
+        });
+        if medium.release_covered() && !matches!(job, Job::Sweep) {
+            self.sweep(medium)?;
+        }
         match job {
             Job::Write(batch, receipt) => {
                 medium.write(&batch)?;

@@ -56,12 +56,11 @@ pub fn restore_stored<M: StateMachine>(
     recovered: &Recovered,
 ) -> io::Result<bool> {
     let is_all_read = restore_snapshot(node, recovered)?;
-    let replayed = match node.storage() {
-        storage if storage.had_overflow() => crate::storage::replay_overflow(node, recovered),
-        storage if storage.had_long_log() => recovered.replay(node),
-        _ => Ok(()),
-    };
-    replayed.map_err(|error| io::Error::other(format!("not started: {error}")))?;
+    if node.storage().needs_replay() {
+        recovered
+            .replay(node)
+            .map_err(|error| io::Error::other(format!("not started: {error}")))?;
+    }
     Ok(is_all_read)
 }
 

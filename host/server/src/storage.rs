@@ -18,8 +18,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle::{
-    Contents, HardState, Index, Persisted, Place, Receipt, SaveOutcome, Saving, Sink, Snapshot,
-    SnapshotName, Source, Staging, Storage, Ticks, VolatileSnapshots, Write,
+    Contents, EntryId, HardState, Index, Persisted, Place, Receipt, SaveOutcome, Saving, Sink,
+    Snapshot, SnapshotName, Source, Staging, Storage, StoredEntries, Ticks, VolatileSnapshots,
+    Write,
 };
 use coracle_disk::{
     Ballot, Directory, Disk, DiskError, Files, Identity, Kept, News, Options, Recovered, Stepper,
@@ -38,7 +39,7 @@ use metered::Metered;
 pub use notes::{Note, Notes, first_line, read_note};
 use overflow::Overflow;
 pub use peers::Peers;
-pub use stored::{log_needed, members, replay_overflow, stated_log};
+pub use stored::{log_needed, members, stated_log};
 use unsaved::Unsaved;
 use unwritten::Unwritten;
 use witness::Ballots;
@@ -320,6 +321,11 @@ impl HostStorage {
         self.had_long_log() || self.had_overflow()
     }
 
+    /// Whether [`allow_long_log`](Self::allow_long_log) was called.
+    pub(crate) const fn allows_long_log(&self) -> bool {
+        matches!(self, Self::Disk(timed) if timed.disk.allows_long_log())
+    }
+
     /// Whether the directory's snapshot is larger than this, and a long log is not allowed yet.
     pub(crate) const fn awaits_long_log(&self, bytes: usize) -> bool {
         let Self::Disk(timed) = self else { return false };
@@ -417,10 +423,7 @@ impl Timed {
             Place::Kept => {
                 let read = self.disk.read_soon(offset, into);
                 if let Err(DiskError::Io { file, error, .. }) = &read {
-                    warn!(
-                        "{file} is damaged ({error}): this node writes a new snapshot from its memory. \
-                         Check the disk"
-                    );
+                    warn_of_damage(file, error);
                 }
                 self.is_missing |= !read?;
                 Ok(())
@@ -515,6 +518,24 @@ impl Storage for HostStorage {
     fn wants_snapshot(&self) -> bool {
         // During an overflow, its chore decides when to try again.
         matches!(self, Self::Disk(timed) if timed.disk.wants_snapshot() && !timed.overflow.is_allowed)
+    }
+
+    fn floor(&self) -> Option<EntryId> {
+        let Self::Disk(timed) = self else { return None };
+        timed.disk.floor()
+    }
+
+    fn read_entries(&mut self, at: EntryId, upto: Index, limit: usize) -> StoredEntries<'_> {
+        let Self::Disk(timed) = self else { return StoredEntries::Gone };
+        timed.disk.read_entries(at, upto, limit)
+    }
+
+    fn report_followers(&mut self, held: Index, is_sending: bool) {
+        let Self::Disk(timed) = self else { return };
+        timed.disk.report_followers(held, is_sending);
+        if let Some(DiskError::Io { file, error, .. }) = timed.disk.take_damage() {
+            warn_of_damage(&file, &error);
+        }
     }
 
     fn unwritten_for(&self) -> Ticks {
@@ -646,6 +667,12 @@ impl Storage for HostStorage {
             Self::Witness(_) => Ok(Persisted::Done),
         }
     }
+}
+
+fn warn_of_damage(file: &str, error: &dyn std::fmt::Display) {
+    warn!(
+        "{file} is damaged ({error}): this node writes a new snapshot from its memory. Check the disk"
+    );
 }
 
 fn warn_of_repair(path: &Path) {

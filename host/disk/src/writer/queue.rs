@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use coracle::Summary;
+use coracle::{Index, Summary};
 
 use crate::error::DiskError;
 use crate::files::Files;
@@ -25,6 +25,8 @@ pub(super) struct Queue<F: Files, T> {
     pub(super) is_out_of_space: bool,
     /// Whether the current segment belongs to a long log.
     pub(super) is_long: bool,
+    /// The index that every member must hold for a covered segment to go.
+    pub(super) released_at: Option<Index>,
     pub(super) is_writing: bool,
     /// Whether the node's own snapshot is being saved. Other snapshots wait until it is in place.
     pub(super) is_saving: bool,
@@ -118,6 +120,7 @@ impl<F: Files, T> Queue<F, T> {
         self.room_after_install = medium.room_after_install();
         self.is_out_of_space = medium.is_out_of_space();
         self.is_long = medium.is_long();
+        self.released_at = medium.released_at();
         let install = self.jobs.iter().position(|job| matches!(job, Job::Install(..)));
         let at_first = match install {
             None => medium.room(),

@@ -6,6 +6,7 @@ mod ballot;
 mod crash;
 mod damage;
 mod directory;
+mod entries;
 mod failing;
 mod full;
 mod hung;

@@ -2,9 +2,7 @@
 
 use std::io;
 
-use coracle::{
-    EntryKind, Index, LogSize, Member, Members, Memory, Node, NodeId, Options, Platform, Raft, Seal,
-};
+use coracle::{EntryKind, Index, LogSize, Member, Members, Memory, NodeId, Options, Raft, Seal};
 use coracle_disk::{RaftError, Recovered, SnapshotReader, walk};
 use rand_core::Rng;
 
@@ -47,39 +45,6 @@ pub fn log_needed(recovered: &Recovered, (bytes, entries): (usize, usize)) -> (u
     let count = usize::try_from(count).unwrap_or(usize::MAX / 4).next_power_of_two();
     (recovered.run.len().saturating_mul(2).max(bytes), count.max(entries))
 }
-
-/// Like [`Recovered::replay`], but keeps the latest entries in memory: no snapshot can replace them
-/// for a member that lags.
-pub fn replay_overflow<
-    P: Platform,
-    const MEMBERS: usize,
-    const SESSIONS: usize,
-    const PENDING: usize,
->(
-    node: &mut Node<P, MEMBERS, SESSIONS, PENDING>,
-    recovered: &Recovered,
-) -> Result<(), RaftError> {
-    // Half of the log is certain to fit.
-    let log = stated_log(recovered).unwrap_or_else(|| LogSize::new(0, 0));
-    let commit = recovered.hard.map_or(Index::ZERO, |hard| hard.commit);
-    let (run, mut start, mut end) = (&recovered.run, 0, 0);
-    for entry in walk(run, recovered.base.index.next()).flatten() {
-        let fits = run.len() - end <= log.bytes() / 2
-            && recovered.last.index.since(entry.id.index) < log.slots() as u64 / 2;
-        if fits || entry.id.index > commit {
-            break;
-        }
-        end += entry.bytes.len();
-        if end - start >= REPLAY_BYTES {
-            node.replay(&run[std::mem::replace(&mut start, end)..end])?;
-        }
-    }
-    node.replay(&run[start..end])?;
-    Ok(node.recover_entries(|_, load| load(&run[end..]))?)
-}
-
-/// The log validates all of a run, however little of it fits.
-const REPLAY_BYTES: usize = 128 << 10;
 
 impl HostStorage {
     /// Creates the protocol state from what was recovered; see [`Disk::raft`](coracle_disk::Disk::raft).

@@ -1,10 +1,14 @@
 //! A store many times the size of the log: snapshots in proportion to it, and a long log on disk.
 
-use coracle::Condition;
-use coracle_product::{Sim, Spec};
+use std::time::Duration;
+
+use coracle::{Condition, Counters};
+use coracle_devices::chance::Chance;
+use coracle_devices::network::{Partition, Weather};
+use coracle_product::{FAIR, Sim, Spec};
 use coracle_store::Change;
 
-use crate::{SECOND, all, get, status, until_leader, until_logged, until_settled};
+use crate::{SECOND, all, get, hand_to, others, status, until_leader, until_logged, until_settled};
 
 #[test]
 fn rewriting_a_large_store_takes_few_snapshots() {
@@ -47,6 +51,131 @@ fn a_follower_that_is_down_costs_no_snapshots_and_catches_up_later() {
 }
 
 #[test]
+fn a_follower_that_has_missed_half_of_the_store_needs_no_snapshot_from_either_leader() {
+    for is_handed_over in [false, true] {
+        Sim::test(move |sim| {
+            large_trio(sim);
+            let leader = until_leader(sim);
+            let [absent, other] = others(leader);
+            for round in 1..=3 {
+                sim.crash(absent);
+                write(sim, KEYS / 2, round);
+                hand_to(sim, if is_handed_over { other } else { leader });
+                sim.start(absent);
+                until_settled(sim);
+                assert_eq!(counters(sim, absent).snapshots_installed, 0);
+                check(sim, absent, KEYS / 2, round);
+                hand_to(sim, leader);
+            }
+        });
+    }
+}
+
+#[test]
+fn a_restart_keeps_the_entries_that_a_follower_has_missed() {
+    Sim::test(|sim| {
+        large_trio(sim);
+        hand_to(sim, 1);
+        write(sim, 200, 1);
+        sim.crash(3);
+        write(sim, 5, 2);
+        let last = status(sim, 1).last.index;
+        [1, 2].into_iter().for_each(|id| sim.crash(id));
+        all(sim).into_iter().for_each(|id| sim.start(id));
+        assert!(status(sim, 1).base.index.plus(5) <= last, "they can be lent");
+        until_settled(sim);
+        assert_eq!(counters(sim, 3).snapshots_installed, 0);
+    });
+}
+
+#[test]
+fn a_follower_with_a_full_or_hung_disk_costs_the_clients_nothing() {
+    let troubles: [fn(&Sim); 2] =
+        [|sim| sim.limit_disk(3, Some(0)), |sim| sim.hang_disk(3, 1000 * SECOND)];
+    for trouble in troubles {
+        Sim::test(move |sim| {
+            large_trio(sim);
+            hand_to(sim, 1);
+            let before = counters(sim, 1);
+            trouble(sim);
+            (1..=4).for_each(|round| rewrite(sim, round));
+            let after = counters(sim, 1);
+            assert_eq!((after.busy, after.log_full), (before.busy, before.log_full));
+            assert!(after.snapshots_saved - before.snapshots_saved <= 7);
+            assert_eq!(sim.leader(), Some(1));
+        });
+    }
+}
+
+#[test]
+fn a_follower_catches_up_under_steady_writes_with_one_snapshot_that_delays_no_command() {
+    Sim::test(|sim| {
+        large_trio(sim);
+        hand_to(sim, 1);
+        sim.crash(3);
+        (1..=3).for_each(|round| rewrite(sim, round));
+        // Its install outlasts the entries in the leader's memory.
+        sim.configure(3, |spec| spec.sync = 3 * spec.sync);
+        let before = counters(sim, 1);
+        sim.start(3);
+        (4..=5).for_each(|round| rewrite(sim, round));
+        assert!(status(sim, 3).applied >= status(sim, 1).base.index, "it has caught up");
+        assert_eq!(counters(sim, 3).snapshots_installed, 1);
+        let after = counters(sim, 1);
+        assert_eq!((after.busy, after.log_full), (before.busy, before.log_full));
+    });
+}
+
+/// Leaders are cut off with uncommitted entries, which they overwrite later, and then serve others.
+#[test]
+fn followers_that_are_served_from_disks_with_overwritten_entries_get_the_same_state() {
+    Sim::test(|sim| {
+        large_trio(sim);
+        let mut chance = Chance::new(Sim::seed_of_test(), 0);
+        for round in 1..=6 {
+            let first = until_leader(sim);
+            sim.partition(Partition::Split(1 << (first - 1)));
+            let mut client = sim.client(&[first]);
+            client.session().limit(Duration::from_millis(100));
+            client.change(&Change::new().set("0", "lost")).unwrap_err();
+            sim.until("another leads", || sim.leader().is_some_and(|it| it != first));
+            let absent = others(first).into_iter().find(|it| Some(*it) != sim.leader()).unwrap();
+            sim.heal();
+            until_settled(sim);
+            assert!(counters(sim, first).truncations > 0);
+            sim.crash(absent);
+            let keys = 100 + chance.place(250);
+            write(sim, keys, round);
+            hand_to(sim, first);
+            sim.set_weather(Weather { lost: 50, ..FAIR });
+            sim.start(absent);
+            until_settled(sim);
+            sim.heal();
+            assert_eq!(counters(sim, absent).snapshots_installed, 0);
+            hand_to(sim, absent);
+            check(sim, absent, keys, round);
+            assert_eq!(get(sim, absent, "0"), Some(value(round)));
+        }
+    });
+}
+
+#[test]
+fn a_larger_log_on_some_servers_leaves_their_long_log_on() {
+    Sim::test(|sim| {
+        large_trio(sim);
+        for id in all(sim) {
+            sim.stop(id);
+            sim.configure(id, |spec| spec.log.0 = 4 << 20);
+            sim.start(id);
+            until_settled(sim);
+        }
+        let before = saved(sim, &[1])[0];
+        (1..=2).for_each(|round| rewrite(sim, round));
+        assert!(saved(sim, &[1])[0] - before < 30);
+    });
+}
+
+#[test]
 fn a_leader_keeps_office_while_a_slow_snapshot_holds_up_its_log() {
     Sim::test(|sim| {
         large_trio(sim);
@@ -63,7 +192,6 @@ fn a_leader_keeps_office_while_a_slow_snapshot_holds_up_its_log() {
         write(sim, 200, 1);
         sim.sleep(3 * SECOND);
         write(sim, 150, 1);
-        // The leader keeps the entries that this follower will need after a new snapshot.
         sim.start(follower);
         sim.sleep(SECOND / 5);
         write(sim, 200, 2);
@@ -161,6 +289,10 @@ fn check(sim: &Sim, id: u32, keys: usize, round: u8) {
 
 fn value(round: u8) -> String {
     round.to_string().repeat(VALUE_BYTES)
+}
+
+fn counters(sim: &Sim, id: u32) -> Counters {
+    status(sim, id).counters
 }
 
 fn saved(sim: &Sim, ids: &[u32]) -> Vec<u32> {

@@ -1,4 +1,5 @@
-//! What a leader keeps in memory if its storage keeps a long log, and when it takes a snapshot.
+//! What a leader keeps in memory if its storage keeps a long log but reads no entries back, and when it
+//! takes a snapshot.
 
 use coracle::{ProposeError, Sizes, Ticks};
 use coracle_rules::harness::{
@@ -11,17 +12,17 @@ use crate::scripted::{Pace, Scripted};
 const CROWDED: u64 = 17;
 const NEARLY_FULL: u64 = 21;
 
-fn base(leader: &Scripted) -> u64 {
+pub fn base(leader: &Scripted) -> u64 {
     leader.node.raft().base().index.0
 }
 
-fn snapshots(leader: &Scripted) -> u64 {
+pub fn snapshots(leader: &Scripted) -> u64 {
     leader.node.raft().counters().snapshots_saved.into()
 }
 
 /// Commits without node 3 until the entry after `index` is dropped. Returns how many entries the
 /// log held then, and how many snapshots that took.
-fn drop_beyond(leader: &mut Scripted, index: u64) -> Result<(u64, u64), ProposeError> {
+pub fn drop_beyond(leader: &mut Scripted, index: u64) -> Result<(u64, u64), ProposeError> {
     let before = snapshots(leader);
     for _ in 0..100 {
         let old_base = base(leader);
@@ -34,7 +35,7 @@ fn drop_beyond(leader: &mut Scripted, index: u64) -> Result<(u64, u64), ProposeE
 }
 
 /// Node 3 says nothing for longer than the shortest election timeout.
-fn fall_silent(leader: &mut Scripted) {
+pub fn fall_silent(leader: &mut Scripted) {
     for _ in 0..4 {
         leader.beat(&[ONE]);
     }
@@ -62,7 +63,7 @@ fn come_back(leader: &mut Scripted) -> Sent {
     leader.poll()
 }
 
-fn snapshot_end(leader: &Scripted) -> u64 {
+pub fn snapshot_end(leader: &Scripted) -> u64 {
     leader.node.raft().kept_snapshot().unwrap().last.index.0
 }
 
@@ -97,13 +98,13 @@ fn a_snapshot_is_taken_when_the_storage_asks_for_one() {
 }
 
 #[test]
-fn what_a_follower_lacks_stays_until_the_log_is_nearly_full_and_is_saved_only_if_it_answers() {
-    for (is_silent, taken) in [(false, 1), (true, 0)] {
+fn what_a_follower_lacks_stays_until_the_log_is_nearly_full() {
+    for is_silent in [false, true] {
         let mut leader = ahead();
         if is_silent {
             fall_silent(&mut leader);
         }
-        assert_eq!(drop_beyond(&mut leader, 8), Ok((NEARLY_FULL, taken)), "silent: {is_silent}");
+        assert_eq!(drop_beyond(&mut leader, 8), Ok((NEARLY_FULL, 0)), "silent: {is_silent}");
     }
 }
 
@@ -113,7 +114,7 @@ fn a_follower_beyond_the_log_costs_no_snapshot_until_it_answers() {
     for _ in 0..3 {
         leader.beat(&[ONE]);
         let before = base(&leader);
-        assert_eq!(drop_beyond(&mut leader, before), Ok((CROWDED, 0)));
+        assert_eq!(drop_beyond(&mut leader, before), Ok((NEARLY_FULL, 0)));
         let progress = leader.node.raft().peers().last().unwrap().progress.unwrap();
         assert_eq!((progress.next.0, progress.in_flight), (base(&leader) + 1, 0));
     }
@@ -226,7 +227,7 @@ fn commands_that_the_storage_refuses_cause_no_snapshot() {
     for _ in 0..3 {
         assert_eq!(leader.commit(&[ONE]), Err(ProposeError::LogFull));
     }
-    assert_eq!((base(&leader), snapshots(&leader)), (8, 0));
+    assert_eq!((base(&leader), snapshots(&leader)), (12, 0));
 }
 
 #[test]

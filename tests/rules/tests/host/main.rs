@@ -32,6 +32,7 @@ mod slow;
 mod slow_writes;
 mod small_witness;
 mod staging;
+mod stored;
 mod successors;
 mod survivors;
 mod terms;

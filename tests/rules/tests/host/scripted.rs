@@ -3,14 +3,14 @@
 use coracle::message::{Answer, Message, Request, Want};
 use coracle::wire::{self, ClientRoute, Header, Route};
 use coracle::{
-    BadSnapshot, Checksum, ClientId, ClientRequest, Contents, Destination, Era, Event, Full, Index,
-    Member, Node, NodeId, Persisted, Place, Platform, ProposeError, Receipt, SaveOutcome, Saving,
-    SessionId, Sink, Snapshot, SnapshotName, Source, Staging, StateMachine, Storage, Ticks,
-    VolatileSnapshots, Write,
+    BadSnapshot, Checksum, ClientId, ClientRequest, Contents, Destination, EntryId, Era, Event,
+    Full, Index, Member, Node, NodeId, Persisted, Place, Platform, ProposeError, Receipt,
+    SaveOutcome, Saving, SessionId, Sink, Snapshot, SnapshotName, Source, Staging, StateMachine,
+    Storage, StoredEntries, Ticks, VolatileSnapshots, Write,
 };
 use coracle_rules::harness::{
-    Bench, CLUSTER, DATAGRAM, HEARTBEAT, MEMBERS, Random, Sent, Small, TWO, entries, matched,
-    options,
+    Bench, CLUSTER, DATAGRAM, HEARTBEAT, MEMBERS, ONE, Random, Sent, Small, TWO, at, entries,
+    matched, options, voters,
 };
 
 /// The leader of term 2. Its log has 32 slots, and ends at index 2.
@@ -27,6 +27,18 @@ impl Scripted {
     pub fn new(members: heapless::Vec<Member, MEMBERS>) -> Self {
         let mut peers = Bench::exact(&options(TWO), Small::fresh(), members, (1, None), &[1]);
         peers.lead();
+        Self::of(peers)
+    }
+
+    /// Like `new` with three voters, but no peer has answered an append yet.
+    pub fn just_elected() -> Self {
+        let mut peers = Bench::exact(&options(TWO), Small::fresh(), voters(3), (1, None), &[1]);
+        let sent = peers.get_elected();
+        peers.accepts(&sent, ONE);
+        Self::of(peers)
+    }
+
+    fn of(peers: Bench) -> Self {
         let storage = LongLog {
             snapshots: VolatileSnapshots::new([0; 1024], [0; 1024]),
             commit: Index::ZERO,
@@ -34,6 +46,12 @@ impl Scripted {
             pace: Pace::AtOnce,
             is_asking: false,
             is_readable: true,
+            floor: None,
+            is_reading: false,
+            followers: (Index::ZERO, false),
+            // Without their contents, which no test reads.
+            entries: [1, 2].map(|it| (at(it, it), vec![2, 0, it.to_le_bytes()[0], 0])).to_vec(),
+            run: Vec::new(),
         };
         let node = Node::new(peers.raft.clone(), storage, Ballast(Era::new(2, Ticks(1))));
         Self { node, peers, is_refused: false, requests: 0 }
@@ -164,6 +182,15 @@ pub struct LongLog {
     pub is_asking: bool,
     /// Whether the stored snapshot can be read. A new one always can.
     pub is_readable: bool,
+    /// The entry before the oldest one that it reads back, if it reads any.
+    pub floor: Option<EntryId>,
+    /// Whether a read of entries is still under way.
+    pub is_reading: bool,
+    /// The node's last report on its followers.
+    pub followers: (Index, bool),
+    /// All entries, with their encodings.
+    entries: Vec<(EntryId, Vec<u8>)>,
+    run: Vec<u8>,
 }
 
 /// How saving a snapshot ends.
@@ -192,11 +219,42 @@ impl Storage for LongLog {
         self.is_asking
     }
 
+    fn floor(&self) -> Option<EntryId> {
+        self.floor
+    }
+
+    fn read_entries(&mut self, at: EntryId, upto: Index, limit: usize) -> StoredEntries<'_> {
+        let ids = self.entries.iter().map(|(id, _)| *id);
+        let prev = ids.filter(|id| id.index <= at.index && id.term <= at.term).max();
+        let prev = prev.unwrap_or_default();
+        if self.floor.is_none_or(|floor| prev < floor) {
+            return StoredEntries::Gone;
+        }
+        if self.is_reading {
+            return StoredEntries::NotYet;
+        }
+        let mut last = prev;
+        self.run.clear();
+        for (id, bytes) in self.entries.iter().filter(|(id, _)| *id > prev && id.index <= upto) {
+            if last > prev && self.run.len() + bytes.len() > limit {
+                break;
+            }
+            self.run.extend(bytes);
+            last = *id;
+        }
+        StoredEntries::Found { prev, run: &self.run, last }
+    }
+
+    fn report_followers(&mut self, held: Index, is_sending: bool) {
+        self.followers = (held, is_sending);
+    }
+
     fn can_replace_snapshot(&self) -> bool {
         true
     }
 
     fn persist(&mut self, write: &Write<'_>, _: Receipt) -> Result<Persisted, ()> {
+        self.entries.extend(write.entries().map(|(entry, bytes)| (entry.id, bytes.to_vec())));
         self.commit = write.hard.map_or(self.commit, |hard| hard.commit);
         Ok(Persisted::Done)
     }

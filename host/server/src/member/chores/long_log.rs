@@ -1,7 +1,7 @@
 //! Allows a long log on disk once no server runs 0.1.0, which cannot read one. Until then an
 //! upgrade can be rolled back.
 
-use coracle::{Member, MemberId, StateMachine, Ticks};
+use coracle::{Member, MemberId, Part, StateMachine, Ticks};
 use log::info;
 
 use crate::inquiry::{BRIEFLY, Inquiries, Statuses, Task};
@@ -29,8 +29,15 @@ impl LongLog {
         contacts: &Contacts,
         now: Ticks,
     ) {
+        // Every member uses only as much of its log as the smallest voter has.
+        let voters = node.raft().configuration().members.iter();
+        let servers = voters.filter(|it| !it.is_witness() && it.part != Part::Learner);
+        let log_bytes = servers.map(|it| it.sizes.log.bytes()).fold(self.log_bytes, usize::min);
+        if node.storage().allows_long_log() {
+            return node.storage_mut().allow_long_log(log_bytes);
+        }
         // Asking at half the size leaves time for the answers.
-        if !node.storage().awaits_long_log(self.log_bytes / 2) {
+        if !node.storage().awaits_long_log(log_bytes / 2) {
             return;
         }
         for status in self.statuses.poll().iter().flat_map(Statuses::values) {
@@ -46,7 +53,7 @@ impl LongLog {
             info!(
                 "Node {us} takes snapshots in proportion to its state: every server supports that"
             );
-            node.storage_mut().allow_long_log(self.log_bytes);
+            node.storage_mut().allow_long_log(log_bytes);
         } else if now >= self.ask_at && !self.statuses.is_running() {
             self.ask_at = now.plus(INTERVAL);
             // All are asked again, since one may have been rolled back.
