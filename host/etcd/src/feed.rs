@@ -109,8 +109,11 @@ impl Backlog {
             return;
         }
         self.through = through;
-        match node.machine().revisions(&KeyRange::ALL, (from, through), usize::MAX) {
-            Ok((revisions, _)) if !self.has_gap && self.bytes <= BACKLOG_BYTES => {
+        let archive = node.machine().archive();
+        // After a gap each watch searches for itself, outside the member's loop.
+        let is_wanted = !self.has_gap && self.bytes <= BACKLOG_BYTES && archive.reaches(from);
+        match is_wanted.then(|| archive.revisions(&KeyRange::ALL, (from, through), usize::MAX)) {
+            Some(Ok((revisions, _))) => {
                 let updates = revisions.iter().flat_map(|revision| &revision.updates);
                 self.bytes += updates.map(Update::bytes).sum::<usize>();
                 self.revisions.extend(revisions);

@@ -68,9 +68,8 @@ impl EtcdApi {
 
     async fn view_for(&self, request: &RangeRequest) -> Result<(View, ResponseHeader)> {
         let Some(revision) = request.past() else { return self.read(Store::view).await };
-        let range = request.range();
-        let (past, header) = self.read(move |store| store.past(&range, revision)).await?;
-        Ok((past?.view(), header))
+        let (archive, header) = self.read(Store::archive).await?;
+        Ok((archive.past(&request.range(), revision)?.view(), header))
     }
 
     async fn alone(&self, operation: RequestOp) -> Result<ResponseOp> {

@@ -29,6 +29,8 @@
 mod authority;
 mod cluster;
 mod connection;
+#[cfg(test)]
+mod costs;
 mod election;
 mod error;
 mod feed;

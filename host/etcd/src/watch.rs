@@ -221,15 +221,11 @@ impl Stream {
     async fn catch_up(&mut self, id: i64, from: u64, through: u64) -> Result<()> {
         let Some(watch) = self.watches.get(&id) else { return Ok(()) };
         let subscription = Arc::clone(&watch.subscription);
-        let (page, header) = (self.member)
-            .look(move |it| {
-                it.machine().revisions(&subscription.range, (from, through), PAGE_BYTES)
-            })
-            .await?;
+        let (archive, header) = self.member.look(|node| node.machine().archive()).await?;
         if self.feed.as_ref().is_some_and(|feed| feed.epoch.0 != header.cluster_id) {
             return Err(new_epoch());
         }
-        match page {
+        match archive.revisions(&subscription.range, (from, through), PAGE_BYTES) {
             Ok((revisions, next)) => {
                 let mut updates = revisions
                     .iter()

@@ -9,6 +9,7 @@ mod limits;
 pub(crate) mod map;
 pub mod mvcc;
 mod progress;
+mod queue;
 mod reading;
 mod records;
 mod renewals;

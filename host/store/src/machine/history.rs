@@ -1,16 +1,16 @@
 //! This node's history of recent changes.
 
 mod index;
+mod timeline;
 
-use std::collections::VecDeque;
 use std::num::NonZeroU32;
-use std::ops::Range;
 
 use coracle_machines::store::{Capacity, Cursor, is_listed};
 
 use super::{map::Bytes, records::Record, steps::step};
 use crate::numbers::DISTANT;
 use index::KeyIndex;
+pub(crate) use timeline::Timeline;
 
 /// Up to 65,536 changes and 16 MiB of keys and values, outside the replicated state.
 ///
@@ -22,9 +22,7 @@ use index::KeyIndex;
 /// Each change has a unique sequence number on this node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
-    changes: VecDeque<Change>,
-    /// The number of the oldest change.
-    first: u64,
+    timeline: Timeline,
     by_key: KeyIndex,
     size: Size,
     /// The part of `size` that belongs to the newest version.
@@ -38,8 +36,6 @@ pub(crate) struct History {
     recent_size: Size,
     /// The last applied entry; zero while that is unknown.
     last: u64,
-    /// The versions that recoveries have skipped. A cursor in there has seen changes that are lost.
-    gaps: Vec<Range<u64>>,
     /// Changes from this version on stay beyond the usual capacity, up to `extended`.
     floor: u64,
     extended: Size,
@@ -99,7 +95,7 @@ impl History {
             // The entries between a snapshot's last version and this one have changed nothing.
             self.from = if self.last == 0 || is_distant { version } else { self.last + 1 };
         } else if is_distant {
-            self.gaps.push(self.last + 2..version);
+            self.timeline.gaps.push(self.last + 2..version);
         }
         self.last = version;
     }
@@ -110,26 +106,22 @@ impl History {
         (self.floor, self.extended) = (floor, Size { changes: bytes >> 10, bytes });
     }
 
-    /// The first version after the recovery that skipped this one, if any did.
-    pub(crate) fn after_gap(&self, version: u64) -> Option<u64> {
-        self.gaps.iter().find(|gap| gap.contains(&version)).map(|gap| gap.end)
-    }
-
     /// Records that changes were missed up to the version `last` of a snapshot; zero if it has none.
     pub(crate) fn interrupt(&mut self, last: u64) {
         // Skipping a number makes the gap visible.
         let first = self.end() + 1;
-        *self = Self { first, recent: first, last, ..Self::default() };
+        let timeline = Timeline { first, ..Timeline::default() };
+        *self = Self { timeline, recent: first, last, ..Self::default() };
     }
 
     pub(crate) fn push(&mut self, version: u64, key: Bytes, to: Fate, before: Option<Record>) {
         if version < self.from {
             // One entry alone has exceeded the capacity.
-            self.first += 1;
-            self.recent = self.first;
+            self.timeline.first += 1;
+            self.recent = self.first();
             return;
         }
-        if self.changes.back().is_none_or(|newest| newest.version != version) {
+        if self.timeline.changes.back().is_none_or(|newest| newest.version != version) {
             self.newest_size = Size::default();
         }
         // Uploads let one entry set far more bytes than it has, so values count regardless.
@@ -138,18 +130,16 @@ impl History {
         let owns_before = before.as_ref().is_some_and(|before| before.version < self.from);
         let (key, previous) = self.by_key.push(key, self.end());
         let distance = previous
-            .filter(|it| !owns_before && before.is_some() && self.set_by(*it) == before.as_ref())
+            .filter(|it| {
+                !owns_before && before.is_some() && self.timeline.set_by(*it) == before.as_ref()
+            })
             .and_then(|it| NonZeroU32::new(u32::try_from(self.end() - it).ok()?));
         let before = before.filter(|_| distance.is_none()).map(Box::new);
         let change = Change { version, key, to, before, distance, owns_before, is_counted };
         for size in [&mut self.size, &mut self.recent_size, &mut self.newest_size] {
             size.add(change.size());
         }
-        if self.changes.len() == self.changes.capacity() && self.changes.len() >= MOST_CHANGES {
-            // A ring touches all its memory, so doubling would waste half of it.
-            self.changes.reserve_exact(self.changes.len() / 16);
-        }
-        self.changes.push_back(change);
+        self.timeline.changes.push_back(change);
         while self.recent_size.exceeds(MOST_CHANGES / 2, MOST_BYTES / 2) {
             let Some(size) = self.get(self.recent).map(Change::size) else { break };
             self.recent_size.remove(size);
@@ -161,7 +151,7 @@ impl History {
         }
         // Dropping all of a compaction at once would stall the member.
         for _ in 0..COMPACTED_PER_CHANGE {
-            let is_compacted = self.changes.front().is_some_and(|it| it.version < self.floor);
+            let is_compacted = self.get(self.first()).is_some_and(|it| it.version < self.floor);
             if !is_compacted || !self.size.exceeds(MOST_CHANGES, MOST_BYTES) {
                 break;
             }
@@ -171,11 +161,10 @@ impl History {
 
     /// Drops all changes of the oldest version.
     fn forget_first(&mut self) {
-        let Some(version) = self.changes.front().map(|change| change.version) else { return };
-        while let Some(change) = self.changes.pop_front_if(|change| change.version == version) {
+        let Some(version) = self.get(self.first()).map(|change| change.version) else { return };
+        while let Some(change) = self.timeline.pop(version) {
             self.size.remove(change.size());
-            self.first += 1;
-            let next = self.by_key.pop(&change.key).and_then(|next| self.get_mut(next));
+            let next = self.by_key.pop(&change.key).and_then(|next| self.timeline.get_mut(next));
             if let (Some(next), Fate::Set(record)) = (next, change.to)
                 && next.distance.take().is_some()
             {
@@ -183,17 +172,18 @@ impl History {
             }
         }
         self.from = version + 1;
-        if self.recent < self.first {
-            (self.recent, self.recent_size) = (self.first, self.size);
+        if self.recent < self.first() {
+            (self.recent, self.recent_size) = (self.first(), self.size);
         }
-        if self.changes.capacity() / 4 > self.changes.len().max(MOST_CHANGES) {
-            self.changes.shrink_to(2 * self.changes.len());
-        }
+    }
+
+    pub(crate) const fn timeline(&self) -> &Timeline {
+        &self.timeline
     }
 
     /// The number of the oldest change.
     pub(crate) const fn first(&self) -> u64 {
-        self.first
+        self.timeline.first
     }
 
     /// Changes from this one on stay until another half of the capacity has been written.
@@ -202,48 +192,22 @@ impl History {
     }
 
     /// The number that the next change will get.
-    pub(crate) fn end(&self) -> u64 {
-        self.first + self.changes.len() as u64
+    pub(crate) const fn end(&self) -> u64 {
+        self.timeline.end()
     }
 
     pub(crate) fn get(&self, number: u64) -> Option<&Change> {
-        self.changes.get(usize::try_from(number.checked_sub(self.first)?).ok()?)
-    }
-
-    fn get_mut(&mut self, number: u64) -> Option<&mut Change> {
-        self.changes.get_mut(usize::try_from(number.checked_sub(self.first)?).ok()?)
-    }
-
-    /// The record that a change set.
-    fn set_by(&self, number: u64) -> Option<&Record> {
-        match &self.get(number)?.to {
-            Fate::Set(record) => Some(record),
-            Fate::Deleted | Fate::Ended => None,
-        }
-    }
-
-    /// The record that a change replaced, if the store tracks revisions and the key is visible.
-    pub(crate) fn replaced_by(&self, number: u64) -> Option<&Record> {
-        let change = self.get(number)?;
-        match change.distance {
-            Some(distance) => self.set_by(number - u64::from(distance.get())),
-            None => change.before.as_deref(),
-        }
+        self.timeline.get(number)
     }
 
     /// The number of the first change at or after a cursor.
     pub(crate) fn number_at(&self, cursor: Cursor) -> u64 {
-        let begin = self.changes.partition_point(|change| change.version < cursor.version);
-        let end = self.changes.partition_point(|change| change.version <= cursor.version);
-        let skip = usize::try_from(cursor.skip).unwrap_or(usize::MAX);
-        self.first + begin.saturating_add(skip).min(end) as u64
+        self.timeline.number_at(cursor)
     }
 
     /// The cursor of a change in the history.
     pub(crate) fn cursor_of(&self, number: u64) -> Option<Cursor> {
-        let version = self.get(number)?.version;
-        let begin = self.changes.partition_point(|change| change.version < version) as u64;
-        Some(Cursor { version, skip: u32::try_from(number - self.first - begin).ok()? })
+        self.timeline.cursor_of(number)
     }
 
     /// The changes to a key or prefix, from a number on, in order.
@@ -293,13 +257,13 @@ impl History {
     /// The value of a key's change in the cursor's version, after `passed` others from the cursor on.
     pub(crate) fn value_of(&self, key: &[u8], from: Cursor, passed: u32) -> Option<&Record> {
         let number = self.by_key.get(key)?.since(self.number_at(from)).nth(passed as usize)?;
-        self.set_by(number).filter(|record| record.version == from.version)
+        self.timeline.set_by(number).filter(|record| record.version == from.version)
     }
 
     /// The value that a key was given at a version, if that is in the history.
     pub(crate) fn value_at(&self, key: &[u8], version: u64) -> Option<&Record> {
         let behind = self.number_at(Cursor { version, skip: u32::MAX });
-        self.set_by(self.by_key.get(key)?.last_before(behind)?)
+        self.timeline.set_by(self.by_key.get(key)?.last_before(behind)?)
     }
 }
 

@@ -24,7 +24,7 @@ pub use command::{
 pub(super) use command::{RAISE, is_granted};
 #[doc(hidden)] // For `coracle-etcd`.
 pub use import::{Foreign, Import, Lifetime, Misfit};
-pub use past::{Past, Revision, RevisionError, Update};
+pub use past::{Archive, Past, Revision, RevisionError, Update};
 pub(super) use removals::Removals;
 pub use view::{Item, Outcome, Receipt, View};
 

@@ -170,7 +170,7 @@ impl Store {
         if from.version < remembered && (is_prefix || !self.is_unchanged(key, from.version)) {
             return Err(remembered);
         }
-        if let Some(from) = history.after_gap(from.version) {
+        if let Some(from) = history.timeline().after_gap(from.version) {
             return Err(from);
         }
         let numbers =

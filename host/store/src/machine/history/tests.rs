@@ -39,7 +39,7 @@ fn replaced_records_and_the_index_outlive_the_changes_that_leave() {
     assert_eq!(end - first, MOST_CHANGES as u64);
     for (number, before) in (0..).zip(&replaced).skip_while(|(number, _)| *number < first) {
         let version = number + 1;
-        assert_eq!(history.replaced_by(number), before.as_ref(), "change {number}");
+        assert_eq!(history.timeline.replaced_by(number), before.as_ref(), "change {number}");
         let set = (version % 7 != 0).then(|| record(version));
         assert_eq!(history.value_at(&key(version), version), set.as_ref());
     }
@@ -61,6 +61,9 @@ fn changes_of_one_key_do_not_copy_the_records_that_they_replace() {
         let fate = Fate::Set(record(version));
         history.push(version, Bytes::from(*b"key"), fate, Some(record(version - 1)));
     }
-    assert_eq!(history.changes.iter().filter(|change| change.before.is_some()).count(), 1);
+    assert_eq!(
+        history.timeline.changes.iter_from(0).filter(|change| change.before.is_some()).count(),
+        1
+    );
     assert!(size_of::<Change>() <= 96);
 }

@@ -4,15 +4,30 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
-use coracle_machines::store::Cursor;
-
+use super::apply::Tracking;
 use super::command::KeyRange;
+use super::removals::Removals;
 use super::view::{Item, View};
 use crate::Store;
-use crate::machine::history::{Change, Fate};
+use crate::machine::history::{Change, Fate, Timeline};
 use crate::machine::map::Bytes;
 use crate::machine::records::Record;
 use crate::numbers::DISTANT;
+
+/// The keys and the history at one revision, which can be searched outside the member's loop.
+///
+/// It shares them with the store, so taking one costs almost nothing. Until it is dropped, it keeps
+/// the changes in memory that leave the store's history.
+#[derive(Clone, Debug)]
+pub struct Archive {
+    view: View,
+    version: u64,
+    tracking: Option<Tracking>,
+    timeline: Timeline,
+    /// The revision from which `timeline` has all changes, with what they replaced.
+    oldest: u64,
+    removals: Removals,
+}
 
 /// The changes of one revision, with each key at most once.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,16 +77,70 @@ impl Store {
         self.tracking.is_some() && self.oldest_change() <= self.version()
     }
 
-    /// A range as it was at a revision.
+    /// The keys and the history as they are now.
+    #[must_use]
+    pub fn archive(&self) -> Archive {
+        Archive {
+            view: self.view(),
+            version: self.version(),
+            tracking: self.tracking,
+            timeline: self.history.timeline().clone(),
+            oldest: self.oldest_change(),
+            removals: self.removals.clone(),
+        }
+    }
+
+    /// Like [`Archive::past`]. In the member's loop, take an [`archive`](Self::archive) instead.
     ///
     /// # Errors
     /// If that revision is not available.
     pub fn past(&self, range: &KeyRange, revision: u64) -> Result<Past, RevisionError> {
-        if revision > self.version() {
+        self.archive().past(range, revision)
+    }
+
+    /// Like [`Archive::revisions`]. In the member's loop, take an [`archive`](Self::archive) instead.
+    ///
+    /// # Errors
+    /// If `from` is not available.
+    pub fn revisions(
+        &self,
+        range: &KeyRange,
+        (from, through): (u64, u64),
+        bytes: usize,
+    ) -> Result<(Vec<Revision>, u64), RevisionError> {
+        self.archive().revisions(range, (from, through), bytes)
+    }
+
+    /// The revision from which the history has all changes, with what they replaced.
+    fn oldest_change(&self) -> u64 {
+        let complete = match self.history.from() {
+            0 => self.version() + 1,
+            from if from <= self.origin => 0,
+            from => from,
+        };
+        complete.max(self.history.undoable_from())
+    }
+}
+
+impl Archive {
+    /// Whether it has all changes from this revision on. A search from an earlier one must first
+    /// check the whole history and all keys of its range.
+    #[must_use]
+    pub const fn reaches(&self, revision: u64) -> bool {
+        revision >= self.oldest
+    }
+
+    /// A range as it was at a revision. This searches all later changes.
+    ///
+    /// # Errors
+    /// If that revision is not available.
+    pub fn past(&self, range: &KeyRange, revision: u64) -> Result<Past, RevisionError> {
+        if revision > self.version {
             return Err(RevisionError::Future);
         }
         let from = self.resume_at(range, revision + 1, revision)?;
-        Ok(self.undoing(range, from))
+        let changes = self.replaced(range, from).map(|(key, it)| (key.clone(), it.cloned()));
+        Ok(Past { view: self.view.clone(), changes: changes.collect() })
     }
 
     /// The changes to a range in the revisions `from..=through`, until they exceed `bytes`. Also
@@ -88,8 +157,8 @@ impl Store {
     ) -> Result<(Vec<Revision>, u64), RevisionError> {
         let from = self.resume_at(range, from, from)?;
         let (mut revisions, mut size) = (Vec::<Revision>::new(), 0);
-        let changes = self.changes_from(from).take_while(|(_, it)| it.version <= through);
-        let mut next = from.max(through.min(self.version()) + 1);
+        let changes = self.timeline.since(from).take_while(|(_, it)| it.version <= through);
+        let mut next = from.max(through.min(self.version) + 1);
         let mut last_seen = None;
         for (number, change) in changes {
             if last_seen.replace(change.version) != Some(change.version) && size > bytes {
@@ -114,15 +183,15 @@ impl Store {
     /// Where in the history the changes to a range since `from` begin. `named` is the revision that
     /// the caller asked for.
     fn resume_at(&self, range: &KeyRange, from: u64, named: u64) -> Result<u64, RevisionError> {
-        let (floor, oldest) = (self.tracking.map_or(0, |it| it.floor), self.oldest_change());
+        let (floor, oldest) = (self.tracking.map_or(0, |it| it.floor), self.oldest);
         let compacted = Err(RevisionError::Compacted(floor.max(oldest)));
-        if let Some(after) = self.history.after_gap(from) {
+        if let Some(after) = self.timeline.after_gap(from) {
             return Err(RevisionError::Compacted(after.max(floor)));
         }
         if named < floor {
             return compacted;
         }
-        if from >= oldest {
+        if self.reaches(from) {
             return Ok(from);
         }
         // A recovery lies between. It starts a new history, which has no record of the gap, and the
@@ -130,47 +199,44 @@ impl Store {
         if oldest - from >= DISTANT / 2 {
             return compacted;
         }
-        if self.is_untouched(range, from, oldest) { Ok(oldest) } else { compacted }
+        if self.is_untouched(range, from) { Ok(oldest) } else { compacted }
     }
 
     /// Whether it is certain that a range did not change in `from..oldest`, which the history lacks.
-    fn is_untouched(&self, range: &KeyRange, from: u64, oldest: u64) -> bool {
+    fn is_untouched(&self, range: &KeyRange, from: u64) -> bool {
         let Some(tracking) = self.tracking else { return false };
-        let view = self.undoing(range, oldest).view();
-        // A key that is older than `from` cannot have been removed since.
-        let has_all_keys = range.is_one_key() && view.count(range) == 1
-            || tracking.last_removal < from
-            || self.removals.spare(range, from..oldest);
-        has_all_keys && view.items(range).all(|item| item.modified < from)
-    }
-
-    /// The revision from which the history has all changes, with what they replaced.
-    fn oldest_change(&self) -> u64 {
-        let complete = match self.history.from() {
-            0 => self.version() + 1,
-            from if from <= self.origin => 0,
-            from => from,
+        // When the keys that existed before `oldest` were last set.
+        let modified = || {
+            let replaced = self.replaced(range, self.oldest).filter_map(|(_, record)| record);
+            let records = self.view.records(range).map(|(_, record)| record).chain(replaced);
+            records.map(|it| it.version.max(self.view.origin)).filter(|it| *it < self.oldest)
         };
-        complete.max(self.history.undoable_from())
+        if range.is_one_key()
+            && let Some(modified) = modified().next()
+        {
+            // A key that is older than `from` cannot have been removed since.
+            return modified < from;
+        }
+        let has_all_keys =
+            tracking.last_removal < from || self.removals.spare(range, from..self.oldest);
+        has_all_keys && modified().all(|modified| modified < from)
     }
 
-    fn undoing(&self, range: &KeyRange, from: u64) -> Past {
-        let changes = self.changes_from(from).filter(|(_, it)| range.contains(&it.key));
-        let changes =
-            changes.map(|(number, it)| (it.key.clone(), self.history.replaced_by(number).cloned()));
-        Past { view: self.view(), changes: changes.collect() }
-    }
-
-    /// The changes from a version on, with their numbers.
-    fn changes_from(&self, version: u64) -> impl Iterator<Item = (u64, &Change)> {
-        let first = self.history.number_at(Cursor { version, skip: 0 });
-        (first..self.history.end()).filter_map(|number| Some((number, self.history.get(number)?)))
+    /// The keys of a range that changed from a version on, oldest first, with the records that were
+    /// replaced. Of a key that comes again, the first record is the one from before that version.
+    fn replaced(
+        &self,
+        range: &KeyRange,
+        from: u64,
+    ) -> impl Iterator<Item = (&Bytes, Option<&Record>)> {
+        let changes = self.timeline.firsts_since(from).filter(|(_, it)| range.contains(&it.key));
+        changes.map(|(number, it)| (&it.key, self.timeline.replaced_by(number)))
     }
 
     fn update(&self, number: u64, Change { key, to, .. }: &Change) -> Update {
-        let item = |record| Item::new(key, record, self.origin);
+        let item = |record| Item::new(key, record, self.view.origin);
         let after = if let Fate::Set(record) = to { Some(item(record)) } else { None };
-        Update { key: key.clone(), before: self.history.replaced_by(number).map(item), after }
+        Update { key: key.clone(), before: self.timeline.replaced_by(number).map(item), after }
     }
 }
 

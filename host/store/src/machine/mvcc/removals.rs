@@ -1,16 +1,15 @@
 //! The keys that were removed lately, which this node remembers for longer than their values.
 
-use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::command::KeyRange;
-use crate::machine::map::Bytes;
+use crate::machine::{map::Bytes, queue::Queue};
 
 /// The last 65,536 removals of visible keys, or 4 MiB of those keys. They are not replicated.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(in crate::machine) struct Removals {
     /// Oldest first, with their revisions.
-    keys: VecDeque<(u64, Bytes)>,
+    keys: Queue<(u64, Bytes)>,
     bytes: usize,
     /// The revision of the newest removal that is missing from `keys`. `None` until the first push.
     forgotten: Option<u64>,
@@ -33,7 +32,7 @@ impl Removals {
     /// Whether it is certain that no key of a range was removed in these revisions.
     pub(super) fn spare(&self, range: &KeyRange, revisions: Range<u64>) -> bool {
         let first = self.keys.partition_point(|(revision, _)| *revision < revisions.start);
-        let mut within = self.keys.range(first..).take_while(|(it, _)| revisions.contains(it));
+        let mut within = self.keys.iter_from(first).take_while(|(it, _)| revisions.contains(it));
         self.forgotten.is_some_and(|revision| revision < revisions.start)
             && !within.any(|(_, key)| range.contains(key))
     }

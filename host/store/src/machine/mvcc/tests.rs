@@ -6,6 +6,7 @@ use coracle_machines::{Number, Refusal};
 use proptest::prelude::*;
 
 use super::*;
+use crate::machine::steps::during;
 use crate::{Change, STANDARD_CAPACITY, Store, direct};
 
 fn new() -> Store {
@@ -250,6 +251,27 @@ fn a_long_history_of_other_keys_is_searched_in_pages() {
     let mut store = new();
     (0..100).for_each(|_| drop(run(&mut store, vec![put("busy", "", 0)])));
     assert_eq!(store.revisions(&prefix("quiet"), (1, 100), 160), Ok((Vec::new(), 12)));
+}
+
+#[test]
+fn an_archive_is_taken_without_a_search_and_outlives_the_history() {
+    let mut store = new();
+    run(&mut store, vec![put("quiet/a", "", 0)]).unwrap();
+    (0..70_000).for_each(|_| drop(run(&mut store, vec![put("busy", "", 0)])));
+    let (steps, archive) = during(|| store.archive());
+    assert_eq!((steps, archive.reaches(2)), (0, false));
+    churn(&mut store, 60);
+    run(&mut store, vec![Step::Delete(prefix("quiet"))]).unwrap();
+    assert!(store.past(&KeyRange::ALL, 5000).is_err());
+
+    // Each key is undone once, however often it has changed.
+    let past = archive.past(&KeyRange::ALL, 5000).unwrap();
+    let (steps, view) = during(|| past.view());
+    assert!(steps < 10, "{steps}");
+    assert_eq!(all(&view).iter().map(|it| it.modified).collect::<Vec<_>>(), [5000, 1]);
+    let quiet = archive.revisions(&prefix("quiet"), (2, u64::MAX), usize::MAX);
+    assert_eq!(quiet, Ok((Vec::new(), 70_002)));
+    assert!(archive.revisions(&KeyRange::ALL, (2, u64::MAX), 0).is_err());
 }
 
 #[test]

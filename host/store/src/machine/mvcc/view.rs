@@ -135,7 +135,10 @@ impl View {
         }
     }
 
-    fn records<'a>(&'a self, range: &'a KeyRange) -> impl Iterator<Item = (&'a Bytes, &'a Record)> {
+    pub(super) fn records<'a>(
+        &'a self,
+        range: &'a KeyRange,
+    ) -> impl Iterator<Item = (&'a Bytes, &'a Record)> {
         self.map.range(Bound::Included(range.first())).take_while(|(key, _)| range.contains(key))
     }
 }

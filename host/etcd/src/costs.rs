@@ -1,0 +1,66 @@
+//! What a watch costs the member's thread, counted in allocations.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_kit::allocations::{Counting, count};
+use coracle_machines::Number;
+use coracle_server::Server;
+use coracle_store::mvcc::{Command, Step};
+use coracle_store::{STANDARD_CAPACITY, Store};
+use futures_util::{StreamExt as _, stream};
+
+use crate::Options;
+use crate::member::EtcdApi;
+use crate::messages::{WatchCreateRequest, WatchRequest, WatchResponse};
+use crate::quota::Quota;
+
+#[global_allocator]
+static COUNTING: Counting = Counting;
+
+#[tokio::test]
+async fn the_member_does_not_search_its_history_for_a_watch() {
+    let store = Store::new(Number::ZERO, STANDARD_CAPACITY);
+    let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let address = socket.local_addr().unwrap().to_string();
+    let member = Server::new(store).id(1).listen(address).socket(socket).start().unwrap();
+    let api = Arc::new(EtcdApi::new(member, Options::new(String::new(), Duration::from_secs(1))));
+    let first = put(&api, 1).await;
+    for _ in 0..5 {
+        put(&api, 16_000).await;
+    }
+    let kept = put(&api, 1).await;
+    for _ in 1..500 {
+        put(&api, 1).await;
+    }
+
+    let (forgotten, allocations) = watch(&api, first).await;
+    assert!(forgotten.compact_revision > first, "{forgotten:?}");
+    assert!(allocations < 100, "{allocations} for a forgotten revision");
+    let (resumed, allocations) = watch(&api, kept).await;
+    assert_eq!(resumed.events.len(), 500);
+    assert!(allocations < 100, "{allocations} for a resumed watch");
+}
+
+/// Sets this many keys in one revision, and returns that.
+async fn put(api: &EtcdApi, keys: usize) -> u64 {
+    let keys: Vec<_> = (0..keys).map(|number| number.to_string().into_bytes()).collect();
+    let steps = keys.iter().map(|key| Step::Put { key, value: Some(&[]), lease: Some(0) });
+    api.commit(Command::Run { tag: 0, steps: steps.collect() }.encode()).await.unwrap().1.revision
+}
+
+/// Watches all keys. Returns the response after the confirmation, and the member's allocations.
+async fn watch(api: &Arc<EtcdApi>, from: u64) -> (WatchResponse, u64) {
+    let allocations = async || api.look(|_| count()).await.unwrap().0;
+    let create = WatchCreateRequest {
+        range_end: vec![0].into(),
+        start_revision: from.cast_signed(),
+        ..WatchCreateRequest::default()
+    };
+    let request = WatchRequest { create_request: Some(create), ..WatchRequest::default() };
+    let before = allocations().await;
+    let responses =
+        crate::watch::serve(Arc::clone(api), Quota::new(), stream::iter([Ok(request)]).boxed());
+    let response = responses.skip(1).next().await.unwrap().unwrap();
+    (response, allocations().await - before)
+}
