@@ -79,7 +79,10 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
     }
     let (init, capacity) = (arguments.init.clone(), arguments.limits.capacity());
     let memory = memory::available();
-    let store = move |init: &BigInt| machine(init, capacity).with_memory(memory.unwrap_or(0));
+    let history_bytes = arguments.limits.history_bytes;
+    let store = move |init: &BigInt| {
+        machine(init, capacity).with_memory(memory.unwrap_or(0)).with_history_bytes(history_bytes)
+    };
     let server = || {
         let again = init.clone();
         arguments

@@ -94,3 +94,14 @@ def test_a_lease_has_4096_keys(servers):
     with pytest.raises(Refused, match="a lease can have at most 4096 keys"):
         servers[0].call("kv/put", key=encode("leased/more"), lease=lease)
     servers[0].call("lease/revoke", ID=lease)
+
+
+def test_a_setting_limits_the_history(cluster):
+    one, _ = cluster.form("--history-bytes", "24MiB")
+    revisions = []
+    for _ in range(30):
+        answer = one.call("kv/put", key=encode("k"), value=encode("v" * MIB))
+        revisions.append(answer["header"]["revision"])
+    assert one.call("kv/range", key=encode("k"), revision=revisions[-20], count_only=True)["count"] == "1"
+    with pytest.raises(Refused, match="compacted"):
+        one.call("kv/range", key=encode("k"), revision=revisions[0])

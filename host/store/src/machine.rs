@@ -69,6 +69,8 @@ pub struct Store {
     configured: Capacity,
     /// The bytes of memory that this node may use; zero if unknown.
     memory: u64,
+    /// The memory that the history may take, if this node sets that.
+    history_bytes: Option<u64>,
     observer: Option<Observer>,
     /// What the other members can hold.
     small: SmallMembers,
@@ -106,6 +108,7 @@ impl Store {
             init,
             configured: capacity,
             memory: 0,
+            history_bytes: None,
             observer: None,
             small: SmallMembers::default(),
             era: Era::new(4, Ticks(1000)),
@@ -143,6 +146,17 @@ impl Store {
     #[must_use]
     pub const fn with_memory(mut self, bytes: u64) -> Self {
         self.memory = bytes;
+        self
+    }
+
+    /// Sets the memory that this node's history may take once the store has [`mvcc`] revisions. It
+    /// keeps 65,536 changes or 16 MiB in any case.
+    ///
+    /// With `None`, it keeps as many bytes as the store's capacity, but takes at most 128 MiB until
+    /// the first [compaction](mvcc::Command::Compact).
+    #[must_use]
+    pub const fn with_history_bytes(mut self, bytes: Option<u64>) -> Self {
+        self.history_bytes = bytes;
         self
     }
 
@@ -364,8 +378,8 @@ impl StateMachine for Store {
         let exports = std::mem::take(&mut self.exports);
         let receipts = std::mem::take(&mut self.receipts);
         let (observer, empty) = (self.observer.take(), Self::new(init, configured));
-        *self =
-            Self { era, history, exports, receipts, small, observer, memory: self.memory, ..empty };
+        let empty = empty.with_memory(self.memory).with_history_bytes(self.history_bytes);
+        *self = Self { era, history, exports, receipts, small, observer, ..empty };
         // The old keys are freed by now, so the two states never take memory together.
         let thawed = snapshot::read(&mut Counted::source(source, self.observer.as_ref()))?;
         self.function = thawed.function;

@@ -53,6 +53,12 @@ pub struct LimitArguments {
     /// Maximum size of the store: keys, values and four bytes per key. The leader's setting applies
     #[arg(long, value_name = "BYTES", default_value = "64MiB", value_parser = parse_size)]
     store_bytes: u64,
+    /// Memory for this node's history in etcd's API [default: by --store-bytes, and at most 128MiB
+    /// until the first compaction]
+    ///
+    /// The history keeps 65,536 changes or 16MiB in any case.
+    #[arg(long, value_name = "BYTES", value_parser = parse_size)]
+    pub history_bytes: Option<u64>,
     /// Let the leader answer reads without contacting a majority. Use it on every node that may
     /// lead, and never on virtual machines that may be paused
     ///

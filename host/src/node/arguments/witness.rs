@@ -83,7 +83,7 @@ impl FromArgMatches for WitnessArguments {
 }
 
 /// The options that a witness refuses: clap's id, the flag and the reason.
-const OF_SERVERS: [(&str, &str, &str); 18] = [
+const OF_SERVERS: [(&str, &str, &str); 19] = [
     ("init", "--init_value", HOLDS_NOTHING),
     ("log_bytes", "--log-bytes", HAS_NO_LOG),
     ("log_entries", "--log-entries", HAS_NO_LOG),
@@ -94,6 +94,7 @@ const OF_SERVERS: [(&str, &str, &str); 18] = [
     ("pending", "--pending", HOLDS_NOTHING),
     ("store_keys", "--store-keys", HOLDS_NOTHING),
     ("store_bytes", "--store-bytes", HOLDS_NOTHING),
+    ("history_bytes", "--history-bytes", HOLDS_NOTHING),
     ("lease", "--lease", "answers no reads"),
     ("priority", "--priority", NEVER_LEADS),
     ("never_lead", "--never-lead", "never leads anyway"),

@@ -305,7 +305,7 @@ impl Store {
             _ => {}
         }
         if let Some(tracking) = self.tracking {
-            self.history.extend(tracking.floor, self.capacity);
+            self.history.extend(tracking.floor, self.capacity, self.history_bytes);
         }
         self.history.push(version, key, fate, self.tracking.and(before));
     }

@@ -27,6 +27,8 @@ pub(crate) struct History {
     size: Size,
     /// The part of `size` that belongs to the newest version.
     newest_size: Size,
+    /// An upper estimate of the memory that all changes take.
+    memory: usize,
     /// The history is complete from this version on; zero while that is unknown.
     from: u64,
     /// Changes from this version on have the records that they replaced.
@@ -36,9 +38,13 @@ pub(crate) struct History {
     recent_size: Size,
     /// The last applied entry; zero while that is unknown.
     last: u64,
-    /// Changes from this version on stay beyond the usual capacity, up to `extended`.
+    /// Changes from this version on stay beyond the usual capacity, up to `extended` and
+    /// `most_memory`.
     floor: u64,
     extended: Size,
+    most_memory: usize,
+    /// Whether a client has compacted the store. It stays set, so that no limit drops at once.
+    was_compacted: bool,
 }
 
 /// A change to a key.
@@ -100,10 +106,22 @@ impl History {
         self.last = version;
     }
 
-    /// Keeps the changes from `floor` on, up to a store's bytes and one change for each KiB of those.
-    pub(crate) fn extend(&mut self, floor: u64, capacity: Capacity) {
-        let bytes = usize::try_from(capacity.bytes).unwrap_or(usize::MAX);
-        (self.floor, self.extended) = (floor, Size { changes: bytes >> 10, bytes });
+    /// Keeps the changes from `floor` on, in as much memory as is `configured`.
+    ///
+    /// Without that, it keeps up to a store's bytes and one change for each KiB of those. Many
+    /// clients never compact and never look far back, so a lower limit applies until one does.
+    pub(crate) fn extend(&mut self, floor: u64, capacity: Capacity, configured: Option<u64>) {
+        let fitting = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
+        // An import sets a floor too, which lies before the restore.
+        self.was_compacted |= floor > 0 && self.last.saturating_sub(floor) < DISTANT;
+        let (bytes, memory) = match configured {
+            Some(memory) => (usize::MAX, fitting(memory)),
+            None if self.was_compacted => (fitting(capacity.bytes), usize::MAX),
+            None => (fitting(capacity.bytes), UNCOMPACTED_MEMORY),
+        };
+        self.floor = floor;
+        self.extended = Size { changes: bytes >> 10, bytes };
+        self.most_memory = memory;
     }
 
     /// Records that changes were missed up to the version `last` of a snapshot; zero if it has none.
@@ -139,14 +157,14 @@ impl History {
         for size in [&mut self.size, &mut self.recent_size, &mut self.newest_size] {
             size.add(change.size());
         }
+        self.memory += change.memory();
         self.timeline.changes.push_back(change);
         while self.recent_size.exceeds(MOST_CHANGES / 2, MOST_BYTES / 2) {
             let Some(size) = self.get(self.recent).map(Change::size) else { break };
             self.recent_size.remove(size);
             self.recent += 1;
         }
-        let Size { changes, bytes } = self.extended;
-        while self.size.exceeds(changes.max(MOST_CHANGES), bytes.max(MOST_BYTES)) {
+        while self.is_overfull() {
             self.forget_first();
         }
         // Dropping all of a compaction at once would stall the member.
@@ -159,15 +177,24 @@ impl History {
         }
     }
 
+    fn is_overfull(&self) -> bool {
+        let Size { changes, bytes } = self.extended;
+        let (changes, bytes) = (changes.max(MOST_CHANGES), bytes.max(MOST_BYTES));
+        self.size.exceeds(changes, bytes)
+            || self.memory > self.most_memory && self.size.exceeds(MOST_CHANGES, MOST_BYTES)
+    }
+
     /// Drops all changes of the oldest version.
     fn forget_first(&mut self) {
         let Some(version) = self.get(self.first()).map(|change| change.version) else { return };
         while let Some(change) = self.timeline.pop(version) {
             self.size.remove(change.size());
+            self.memory -= change.memory();
             let next = self.by_key.pop(&change.key).and_then(|next| self.timeline.get_mut(next));
             if let (Some(next), Fate::Set(record)) = (next, change.to)
                 && next.distance.take().is_some()
             {
+                self.memory += record.value.len();
                 next.before = Some(Box::new(record));
             }
         }
@@ -280,6 +307,13 @@ impl Change {
         let before = self.before.as_ref().filter(|_| self.owns_before);
         Size { changes: 1, bytes: self.key.len() + value + before.map_or(0, |it| it.value.len()) }
     }
+
+    /// An upper estimate of the memory that it keeps in use.
+    fn memory(&self) -> usize {
+        let after = if let Fate::Set(record) = &self.to { record.value.len() } else { 0 };
+        let before = self.before.as_ref().map_or(0, |record| record.value.len());
+        CHANGE_OVERHEAD_BYTES + self.key.len() + after + before
+    }
 }
 
 impl Size {
@@ -300,6 +334,10 @@ impl Size {
 
 const MOST_CHANGES: usize = 65_536;
 const MOST_BYTES: usize = 16 << 20;
+/// The limit of memory until the first compaction.
+const UNCOMPACTED_MEMORY: usize = 128 << 20;
+/// A change itself, the record that it replaced, its place in the index, and the allocator's headers.
+const CHANGE_OVERHEAD_BYTES: usize = 384;
 /// The compacted versions that leave with each new change.
 const COMPACTED_PER_CHANGE: usize = 32;
 

@@ -67,3 +67,14 @@ fn changes_of_one_key_do_not_copy_the_records_that_they_replace() {
     );
     assert!(size_of::<Change>() <= 96);
 }
+
+#[test]
+fn small_changes_count_with_their_overhead_against_the_memory() {
+    let mut history = History::default();
+    for version in 1..=400_000 {
+        history.begin(version);
+        history.extend(0, Capacity { keys: 1, bytes: 1 << 30 }, None);
+        history.push(version, Bytes::from(*b"key"), Fate::Set(record(version)), None);
+    }
+    assert_eq!(history.end() - history.first(), (128 << 20) / (384 + 3 + 8));
+}

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::machine::steps::during;
+use crate::numbers::DISTANT;
 use crate::{Change, STANDARD_CAPACITY, Store, direct};
 
 fn new() -> Store {
@@ -244,6 +245,45 @@ fn the_history_grows_to_the_capacity_of_the_store_and_shrinks_after_a_compaction
     apply(&mut store, &Command::Compact(62).encode());
     churn(&mut store, 1);
     assert_eq!(store.history.end() - store.history.first(), 15);
+}
+
+/// Raises the capacity to 256 MiB.
+fn enlarged(mut store: Store) -> Store {
+    let capacity = Capacity { keys: 100, bytes: 256 << 20 };
+    apply(&mut store, &crate::encoding::encode(&store::Command::Limit(capacity)));
+    store
+}
+
+/// The number of changes that the history keeps of 300 with 1 MiB each.
+fn kept(store: &mut Store) -> u64 {
+    churn(store, 300);
+    store.history.end() - store.history.first()
+}
+
+#[test]
+fn the_history_takes_128_mib_until_the_first_compaction() {
+    let mut store = enlarged(new());
+    // The oldest change also keeps the value that it replaced.
+    assert_eq!(kept(&mut store), 126);
+    apply(&mut store, &Command::Compact(2).encode());
+    assert_eq!(kept(&mut store), 255);
+    assert_eq!(kept(&mut restored(&store)), 255);
+
+    // An import leaves a floor from before its restore.
+    let mut store = restored(&store);
+    store.advance(Moment { index: Index(store.version() + DISTANT), ..store.now() });
+    assert_eq!(kept(&mut store), 126);
+}
+
+#[test]
+fn a_setting_limits_the_history_before_and_after_a_compaction() {
+    for (mebibytes, changes) in [(0, 15), (40, 38), (280, 278)] {
+        let mut store = enlarged(new().with_history_bytes(Some(mebibytes << 20)));
+        assert_eq!(kept(&mut store), changes);
+        apply(&mut store, &Command::Compact(2).encode());
+        store.restore(&mut &snapshot(&store)[..]).unwrap();
+        assert_eq!(kept(&mut store), changes);
+    }
 }
 
 #[test]
