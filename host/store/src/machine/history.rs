@@ -240,14 +240,14 @@ impl History {
     /// The changes to a key or prefix, from a number on, in order.
     ///
     /// It scans the later changes and the index by key in lockstep, so the cost is that of the
-    /// shorter search.
+    /// shorter search. If both are long, it also returns the number at which it has stopped.
     pub(crate) fn matching<'a>(
         &'a self,
         key: &'a [u8],
         is_prefix: bool,
         from: u64,
         most: usize,
-    ) -> Vec<u64> {
+    ) -> (Vec<u64>, Option<u64>) {
         let is_meant = |other: &[u8]| if is_prefix { is_listed(other, key) } else { other == key };
         let keys = self.by_key.keys_from(key).take_while(|(other, _)| {
             if is_prefix { other.starts_with(key) } else { *other == key }
@@ -259,6 +259,9 @@ impl History {
         });
         let (mut passed, mut indexed) = (Vec::new(), Vec::new());
         for number in from..self.end() {
+            if number - from == most.max(MOST_SCANNED) as u64 {
+                return (passed, Some(number));
+            }
             step();
             if self.get(number).is_some_and(|change| is_meant(&change.key)) {
                 passed.push(number);
@@ -271,14 +274,14 @@ impl History {
                 None => {
                     indexed.sort_unstable();
                     indexed.truncate(most);
-                    return indexed;
+                    return (indexed, None);
                 }
             }
             if !is_prefix && indexed.len() == most {
-                return indexed;
+                return (indexed, None);
             }
         }
-        passed
+        (passed, None)
     }
 
     /// The value of a key's change in the cursor's version, after `passed` others from the cursor on.
@@ -334,6 +337,8 @@ impl Size {
 
 const MOST_CHANGES: usize = 65_536;
 const MOST_BYTES: usize = 16 << 20;
+/// The changes that one search scans, unless it asks for more.
+const MOST_SCANNED: usize = 16_384;
 /// The limit of memory until the first compaction.
 const UNCOMPACTED_MEMORY: usize = 128 << 20;
 /// A change itself, the record that it replaced, its place in the index, and the allocator's headers.

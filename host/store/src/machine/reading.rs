@@ -34,7 +34,7 @@ pub struct Stored {
 pub struct Changes {
     /// The cursor for the next page.
     pub next: Cursor,
-    /// Whether more changes are already available.
+    /// Whether more changes may be available already.
     pub has_more: bool,
     /// The changes, in order.
     pub changes: Vec<Recorded>,
@@ -90,7 +90,8 @@ impl Store {
         (page.collect(), listed.next().is_none())
     }
 
-    /// Up to `most` changes to a key or prefix, from a cursor on.
+    /// Up to `most` changes to a key or prefix, from a cursor on. A long history is searched in
+    /// several calls, so a page that [has more](Changes::has_more) may be short or empty.
     ///
     /// # Errors
     /// The version at which the history starts, if it does not reach back to the cursor. That is
@@ -173,12 +174,15 @@ impl Store {
         if let Some(from) = history.timeline().after_gap(from.version) {
             return Err(from);
         }
-        let numbers =
+        let (numbers, stopped) =
             history.matching(key, is_prefix, history.number_at(from), most.saturating_add(1));
         for (count, number) in numbers.into_iter().enumerate() {
             if count == most || !history.get(number).is_some_and(|change| take(number, change)) {
                 return Ok((history.cursor_of(number).unwrap_or(from), true));
             }
+        }
+        if let Some(next) = stopped.and_then(|number| history.cursor_of(number)) {
+            return Ok((next, true));
         }
         Ok((from.max(Cursor { version: self.version() + 1, skip: 0 }), false))
     }

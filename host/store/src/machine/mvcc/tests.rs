@@ -294,6 +294,21 @@ fn a_long_history_of_other_keys_is_searched_in_pages() {
 }
 
 #[test]
+fn a_native_watch_searches_a_long_history_in_pages() {
+    let mut store = new();
+    // Neither the changes nor the index by key lead to the last change quickly.
+    let keys: Vec<_> = (0..30_000).map(|number| format!("a/{number}")).collect();
+    run(&mut store, keys.iter().map(|key| put(key, "", 0)).collect()).unwrap();
+    run(&mut store, keys.iter().map(|_| put("busy", "", 0)).collect()).unwrap();
+    run(&mut store, vec![put("a/last", "", 0)]).unwrap();
+    let from = store::Cursor { version: 2, skip: 0 };
+    let (steps, first) = during(|| store.changes_since(b"a/", true, from, 16).unwrap());
+    assert_eq!((steps, first.changes.len(), first.has_more), (16_384, 0, true));
+    let rest = store.changes_since(b"a/", true, first.next, 16).unwrap();
+    assert_eq!((rest.changes.len(), rest.has_more), (1, false));
+}
+
+#[test]
 fn an_archive_is_taken_without_a_search_and_outlives_the_history() {
     let mut store = new();
     run(&mut store, vec![put("quiet/a", "", 0)]).unwrap();
