@@ -176,7 +176,7 @@ pub enum Action {
     ///
     ///   set KEY VALUE              set a key, optionally with a condition, TTL or lease; or put
     ///   get KEY, del KEY           read or delete a key
-    ///   del --prefix PREFIX        delete all keys with a prefix
+    ///   del --prefix PREFIX        delete all keys with a prefix; --in-steps if they are many
     ///   list [PREFIX]              list the matching keys, as a consistent snapshot
     ///   watch [PREFIX]             print each change to the matching keys, until interrupted
     ///   txn                        apply several changes atomically; see below

@@ -1,6 +1,7 @@
 //! `coracle client`: sends one command to a cluster, from any machine.
 
 mod arguments;
+mod delete;
 mod error;
 mod lease;
 mod list;
@@ -60,8 +61,7 @@ pub fn run(arguments: &ClientArguments) -> ExitCode {
             if client.session().has_given_up() {
                 error::explain(client.session(), timeout);
             }
-            let token = if task.is_resumed() { client.session().token() } else { client.token() };
-            if let Some(token) = token {
+            if let Some(token) = task.token(&mut client) {
                 let servers = arguments.servers.repeated();
                 complain(format_args!("to retry it: coracle client{servers} --retry {token}"));
             }
@@ -77,6 +77,10 @@ enum Task {
     Command(Encoded),
     /// A change of one or more keys.
     Change(Transaction),
+    /// A deletion by prefix that may take several changes.
+    DeleteInSteps {
+        prefix: String,
+    },
     /// A retry of the command in this ticket.
     Retry(Vec<u8>),
     Integer,
@@ -130,6 +134,7 @@ impl Task {
                     Mutation::Set { key, value, life: how.life() },
                 ))
             }
+            Request::Delete { key } if arguments.in_steps => Self::DeleteInSteps { prefix: key },
             Request::Delete { key } if arguments.prefix => Self::Change(Transaction::one(
                 None,
                 Mutation::DeletePrefix { prefix: key.into_bytes() },
@@ -148,9 +153,14 @@ impl Task {
         })
     }
 
-    /// Whether its retry token comes from the session rather than from the store client.
-    const fn is_resumed(&self) -> bool {
-        matches!(self, Self::Command(_) | Self::Retry(_))
+    /// The token that retries it, if its outcome is unknown.
+    fn token(&self, client: &mut Client) -> Option<String> {
+        match self {
+            Self::Command(_) | Self::Retry(_) => client.session().token(),
+            // It would retry only one step.
+            Self::DeleteInSteps { .. } => None,
+            _ => client.token(),
+        }
     }
 
     fn run(
@@ -169,6 +179,7 @@ impl Task {
                 Outcome::of(&command, applied, session)?
             }
             Self::Change(transaction) => transaction.run(client)?,
+            Self::DeleteInSteps { prefix } => delete::run(prefix, client)?,
             Self::Integer => {
                 let take = |answer: &[u8]| value(&decode(answer)?);
                 Outcome::Integer(session.query(&<Query>::Integer, take)?)

@@ -92,7 +92,8 @@ impl From<Refusal> for Error {
             Refusal::Compacted => COMPACTED,
             Refusal::FutureRevision => FUTURE_REVISION,
             Refusal::TooManyDeletions => Self::invalid(format_args!(
-                "coracle: a request can delete at most {MAX_DELETIONS} keys: use smaller ranges"
+                "coracle: a request can delete at most {MAX_DELETIONS} keys: use smaller ranges, or \
+                 `coracle client del --prefix --in-steps PREFIX`"
             )),
             other => Self::new(Code::Internal, format!("coracle: the store refuses: {other:?}")),
         }

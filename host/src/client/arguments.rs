@@ -43,6 +43,9 @@ pub struct ClientArguments {
     /// Delete all keys that start with KEY, and print their number
     #[arg(long, conflicts_with_all = ["if_version", "if_value"], help_heading = DEL)]
     pub prefix: bool,
+    /// With --prefix, take several changes for more than 32,768 keys; exit with 3 if some may remain
+    #[arg(long, requires = "prefix", help_heading = DEL)]
+    pub in_steps: bool,
     /// Options of `set` and `del`.
     #[command(flatten)]
     pub change: ChangeArguments,
@@ -190,7 +193,7 @@ pub const OF_SET: [&str; 9] = [
 ];
 
 const GET: &str = "Option of get";
-const DEL: &str = "Option of del";
+const DEL: &str = "Options of del";
 
 #[cfg(test)]
 mod tests {

@@ -28,6 +28,13 @@ pub enum ClientError {
     Gone(String),
     /// This lease has ended, or cannot be counted on.
     LeaseLost(u64),
+    /// A deletion in steps has stopped part of the way.
+    Unfinished {
+        /// The number of keys that are known to be deleted.
+        deleted: usize,
+        /// Why the next step failed.
+        error: StoreError,
+    },
     /// Any other error of the store.
     Store(StoreError),
     /// An error with a complete message.
@@ -42,6 +49,7 @@ impl ClientError {
             Self::Unmet(_) | Self::Store(StoreError::OtherEpoch) => UNMET,
             Self::Forgotten { .. } | Self::Gone(_) => FORGOTTEN,
             Self::LeaseLost(_) => NOT_SET,
+            Self::Unfinished { .. } => UNFINISHED,
             Self::Store(_) | Self::Message(_) => 1,
         })
     }
@@ -65,6 +73,11 @@ impl fmt::Display for ClientError {
             Self::LeaseLost(id) => {
                 write!(f, "lease {id} is lost: it has ended, or was not renewed in time")
             }
+            Self::Unfinished { deleted, error } => write!(
+                f,
+                "stopped after {deleted} keys; repeat the command to delete the rest\n\
+                 the next step: {error}"
+            ),
             Self::Store(error @ StoreError::Refused(_)) => error.fmt(f),
             Self::Store(error) => write!(f, "refused: {error}; nothing happened"),
             Self::Gone(why) => write!(f, "forgotten: {why}"),
@@ -121,5 +134,6 @@ pub fn explain(session: &Session, timeout: Option<Duration>) {
 const DIAGNOSIS_LIMIT: Duration = Duration::from_millis(200);
 /// The exit status for a missing key with `--raw` or `--json`, and for a lease that has ended.
 pub const NOT_SET: u8 = 2;
+const UNFINISHED: u8 = 3;
 const UNMET: u8 = 5;
 const FORGOTTEN: u8 = 6;

@@ -2,6 +2,7 @@
 
 mod backup;
 pub(crate) mod clock;
+mod delete;
 mod fallback;
 mod lease;
 mod list;

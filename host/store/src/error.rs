@@ -143,8 +143,8 @@ fn reason(refusal: Refusal) -> String {
             format!("the lease has reached its limit of {MAX_LEASE_KEYS} keys: use another lease")
         }
         Refusal::TooManyDeletions => format!(
-            "a change can delete at most {MAX_DELETIONS} keys by prefix: delete longer prefixes \
-             one by one"
+            "a change can delete at most {MAX_DELETIONS} keys by prefix: delete them in steps, \
+             with `coracle client del --prefix --in-steps PREFIX`"
         ),
         Refusal::MissingPieces => "a long change did not arrive whole: send it again".to_owned(),
         other => format!("{other:?}"),

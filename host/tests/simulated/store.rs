@@ -170,3 +170,23 @@ fn every_status_means_one_thing() {
         assert!(output.starts_with("committed: set once 1 (term "), "{output}");
     }
 }
+
+#[test]
+fn more_keys_than_one_change_can_delete_go_in_steps_on_request() {
+    let trio = Cluster::steady(&[]);
+    let lines: Vec<_> = (0..33_000).map(|number| format!("set a/{number} x")).collect();
+    let mut client = trio.start_client(&["txn"]);
+    client.send(&format!("set a kept\nset a0 kept\n{}", lines.join("\n")));
+    client.end_input();
+    assert!(client.status().success(), "{}", client.errors());
+
+    let refused = trio.client(&["del", "--prefix", "a/"]);
+    assert_eq!(refused.code, Some(1), "{refused:?}");
+    assert!(refused.errors.contains("del --prefix --in-steps PREFIX"), "{refused:?}");
+    assert_eq!(trio.client(&["del", "--in-steps", "a"]).code, Some(1));
+    let done = trio.json(&["del", "--json", "--prefix", "--in-steps", "a/"]);
+    assert_eq!(done[0]["deleted"], 33_000);
+    assert_eq!(trio.done(&["list", "--keys"]), "a\na0");
+    let again = trio.done(&["del", "--prefix", "--in-steps", "a/"]);
+    assert!(again.ends_with("; 0 keys deleted"), "{again}");
+}

@@ -197,7 +197,7 @@ impl Client {
 
     /// Fetches one answer's keys, and the version they reflect. A short answer may have more than
     /// `most`, and never has long values.
-    fn fetch_page(
+    pub(super) fn fetch_page(
         &mut self,
         prefix: &[u8],
         after: Option<&[u8]>,

@@ -158,3 +158,20 @@ fn many_clients_upload_side_by_side() {
     });
     assert_eq!(patient(&cluster).outline("", |_| {}).unwrap().items.len(), 32);
 }
+
+#[test]
+fn a_deletion_in_steps_reports_progress_and_fits_the_commands_of_earlier_versions() {
+    let cluster = Cluster::with_command_bytes([COMMAND_BYTES, COMMAND_BYTES, 0]);
+    let mut client = patient(&cluster);
+    for high in 0..130 {
+        for lows in [0..85, 85..170, 170..255] {
+            let change = lows.fold(Change::new(), |it, low| it.set([b'k', high, low], ""));
+            client.change(&change).unwrap();
+        }
+    }
+    client.change(&Change::new().set("l", "")).unwrap();
+    let mut told = Vec::new();
+    let applied = client.delete_in_steps("k", |deleted| told.push(deleted)).unwrap();
+    assert_eq!((applied.deleted, client.usage().unwrap().keys), (Some(130 * 255), 1));
+    assert!(told.len() > 100 && told.is_sorted(), "{told:?}");
+}
