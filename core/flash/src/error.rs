@@ -64,8 +64,8 @@ pub enum LayoutError {
     /// A [`LastRecord`](crate::LastRecord) needs at least two pages, each large enough for a
     /// record.
     TooFewPages,
-    /// The node's data was stored with other sizes of the logs or areas, or in a larger ring. Restore
-    /// those.
+    /// The node's data was stored with other sizes of the words, logs or areas, or in a larger
+    /// ring. Restore those.
     Changed,
 }
 
@@ -140,7 +140,7 @@ impl fmt::Display for LayoutError {
             Self::OutOfBounds => f.write_str("the layout extends past the end of the flash"),
             Self::LogTooSmall(needed) => write!(f, "a log needs at least {needed} bytes"),
             Self::Changed => f.write_str(
-                "the data was stored with other sizes of logs, areas or ring: restore those",
+                "the data was stored with other sizes of words, logs, areas or ring: restore those",
             ),
             Self::TooFewPages => {
                 f.write_str("two pages are needed, each large enough for a record")

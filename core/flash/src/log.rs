@@ -326,6 +326,7 @@ impl Log {
 
     /// Checks that nothing was ever acknowledged, given that no log has a head.
     fn check_unused<F: NorFlash>(&self, flash: &mut F, in_use: Option<u32>) -> Result<(), F> {
+        self.check_headless(flash)?;
         if self.has_notice {
             return Ok(());
         }
@@ -337,6 +338,12 @@ impl Log {
             notice::leave(flash, &self.ring.first, self.identity)?;
         }
         Ok(())
+    }
+
+    fn check_headless<F: NorFlash>(&self, flash: &mut F) -> Result<(), F> {
+        (0..self.ring.places).try_for_each(|which| {
+            notice::check_headless(flash, self.ring.log(which), self.ring.first.log_bytes)
+        })
     }
 
     /// Whether one of the node's logs starts where this ring has none.
@@ -387,6 +394,9 @@ impl Log {
         while at < self.limit() {
             let mark = read_mark(flash, at);
             let head_at = at + mark_bytes::<F>();
+            if !(mark.is_set && mark.is_whole) && self.is_shifted(flash, at) {
+                return Err(FlashError::Layout(LayoutError::Changed));
+            }
             if !mark.is_set && self.is_followed(flash, at) {
                 return Err(FlashError::Damaged(at));
             }
@@ -406,6 +416,13 @@ impl Log {
             }
         }
         Ok(is_whole)
+    }
+
+    /// Whether an intact record starts just beside `at`. Words of up to four bytes have the same
+    /// heads and marks, so only the padding of records shows that their size has changed.
+    fn is_shifted<F: NorFlash>(&self, flash: &mut F, at: u32) -> bool {
+        F::WRITE_SIZE <= 4
+            && (at - 3..at + 4).any(|near| near != at && self.check_record(flash, near).is_ok())
     }
 
     /// Whether an unmarked record is intact and followed by a marked one. No write produces that,

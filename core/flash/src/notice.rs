@@ -6,10 +6,12 @@
 
 use embedded_storage::nor_flash::NorFlash;
 
-use crate::error::FlashError;
+use crate::error::{FlashError, LayoutError};
 use crate::format::{self, HEAD_BYTES, Identity};
 use crate::layout::Layout;
-use crate::medium::{Result, bytes_of, erase_worn_page, is_blank, padded, read, write_short};
+use crate::medium::{
+    BLOCK, Result, bytes_of, erase_worn_page, is_blank, mark_bytes, padded, read, write_short,
+};
 
 pub(crate) fn is_there<F: NorFlash>(flash: &mut F, layout: &Layout) -> bool {
     read_head(flash, layout.area(0)).is_some_and(|(generation, _)| generation == 0)
@@ -35,6 +37,23 @@ pub(crate) fn leave<F: NorFlash>(
 /// Erases the notice, which must be there.
 pub(crate) fn withdraw<F: NorFlash>(flash: &mut F, layout: &Layout) -> Result<(), F> {
     erase_worn_page(flash, layout.area(0))
+}
+
+/// Checks that a log or a page that seems unused has no head, for any word size. A head follows two
+/// marks, whose size depends on the word.
+#[inline(never)]
+pub(crate) fn check_headless<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> Result<(), F> {
+    let mut mark = bytes_of(BLOCK);
+    while mark >= 4 {
+        if mark * 2 + bytes_of(HEAD_BYTES) <= length
+            && mark != mark_bytes::<F>()
+            && read_head(flash, at + mark * 2).is_some()
+        {
+            return Err(FlashError::Layout(LayoutError::Changed));
+        }
+        mark /= 2;
+    }
+    Ok(())
 }
 
 /// Returns a head's generation and owner, if it is valid.

@@ -23,7 +23,7 @@ use crate::medium::{
     BLOCK, Result, bytes_of, confirm_damage, erase_pages, is_blank, leave, mark_bytes, padded,
     read, read_mark, write_mark, write_short,
 };
-use crate::notice::write_head;
+use crate::notice::{check_headless, write_head};
 use crate::probe::check_kept;
 use crate::wear::Wear;
 
@@ -200,6 +200,7 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
             at += page;
         }
         let Some(void) = void else {
+            self.check_headless(self.pages.start)?;
             // A read error is no evidence that nothing is stored.
             return match (unread, lost) {
                 (Some(error), _) if unread_beyond_first || lost.is_some() => Err(error),
@@ -227,6 +228,16 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
             None if self.generation == 1 => Ok(None),
             None => Err(FlashError::Damaged(self.page)),
         }
+    }
+
+    /// Checks that no page at or after `from` has a head.
+    fn check_headless(&mut self, from: u32) -> Result<(), F> {
+        let (mut at, page) = (self.pages.end, bytes_of(F::ERASE_SIZE));
+        while at > from {
+            at -= page;
+            check_headless(&mut self.flash, at, page)?;
+        }
+        Ok(())
     }
 
     /// The last record in a page, and whether all marks are whole.

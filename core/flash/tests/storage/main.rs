@@ -12,6 +12,7 @@ mod ring;
 mod sectors;
 mod start;
 mod witness;
+mod words;
 mod worn;
 
 use coracle_kit::flash::{nor, script};
