@@ -30,7 +30,8 @@ pub enum FlashError<E> {
     Full,
     /// The snapshot does not exist; nothing was written.
     NoSnapshot,
-    /// An earlier operation failed; nothing was written. Reopen the flash.
+    /// An earlier operation failed, or flash that read as blank holds data, as when the chip was
+    /// not yet awake; nothing was stored. Reopen the flash.
     Dead,
     /// This address does not read as it was just written: the chip is write-protected or worn out.
     /// The write is not acknowledged, and earlier data is intact.

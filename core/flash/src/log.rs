@@ -159,7 +159,7 @@ impl Log {
             opened_at: 0,
             end: 0,
             is_fresh: false,
-            has_notice: notice::is_there(flash, &ring.first),
+            has_notice: false,
             is_probed: false,
             hard: None,
             kept: None,
@@ -170,6 +170,7 @@ impl Log {
             failures: 0,
         };
         let survey = log.survey(flash);
+        log.has_notice = notice::is_there(flash, &ring.first);
         let Some((current, here @ LogHeader { generation: Some((generation, found)), .. })) =
             survey.newest
         else {
@@ -335,13 +336,24 @@ impl Log {
         }
         // Something else was stored here, or the part erases to 0x00.
         if !is_blank(flash, self.ring.area(0), bytes_of(F::ERASE_SIZE)) {
-            notice::leave(flash, &self.ring.first, self.identity)?;
+            self.leave_notice(flash)?;
         }
         Ok(())
     }
 
+    /// Leaves the notice, unless a head has appeared. A chip that is not awake reads as all ones or
+    /// all zeros, and only reading the notice back proves that it answers. So this checks twice.
+    fn leave_notice<F: NorFlash>(&self, flash: &mut F) -> Result<(), F> {
+        self.check_headless(flash)?;
+        notice::leave(flash, &self.ring.first, self.identity)?;
+        self.check_headless(flash)
+    }
+
+    /// Checks that no log has a head. The first log is the likeliest to have one, so it is read
+    /// last, when a chip that wakes up late is the likeliest to answer.
+    #[inline(never)]
     fn check_headless<F: NorFlash>(&self, flash: &mut F) -> Result<(), F> {
-        (0..self.ring.places).try_for_each(|which| {
+        (0..self.ring.places).rev().try_for_each(|which| {
             notice::check_headless(flash, self.ring.log(which), self.ring.first.log_bytes)
         })
     }
@@ -367,10 +379,11 @@ impl Log {
 
     fn header<F: NorFlash>(&self, flash: &mut F, which: u32) -> LogHeader {
         let at = self.ring.log(which);
-        let mark = read_mark(flash, at);
-        let void = read_mark(flash, at + mark_bytes::<F>());
+        // The head comes first: a valid one proves that the chip is awake for the marks.
         let mut head = [0; HEAD_BYTES];
         let is_readable = read(flash, at + mark_bytes::<F>() * 2, &mut head).is_ok();
+        let mark = read_mark(flash, at);
+        let void = read_mark(flash, at + mark_bytes::<F>());
         let generation = format::decode_head(head);
         let written = head.iter().filter(|byte| **byte != 0xff).count();
         let is_torn = generation.is_none() && written > HEAD_BYTES / 2;
@@ -732,8 +745,10 @@ impl Log {
         if self.current.is_some() || self.is_probed {
             return Ok(());
         }
-        if !self.has_notice {
-            notice::leave(flash, &self.ring.first, self.identity)?;
+        if self.has_notice {
+            self.check_headless(flash)?;
+        } else {
+            self.leave_notice(flash)?;
         }
         check_sectors(flash, &self.ring)?;
         self.is_probed = true;

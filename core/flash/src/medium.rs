@@ -195,15 +195,15 @@ pub(crate) fn write_short<F: NorFlash>(
     Ok(at + bytes_of(length))
 }
 
-/// Calls `open` again if it finds damage. A chip that was not awake at first can fake that, and the
-/// advice for damage is to erase.
+/// Calls `open` again if it finds damage, or has missed a head. A chip that was not awake at first
+/// causes both, and the advice for damage is to erase.
 pub(crate) fn confirm_damage<T, E>(
     mut open: impl FnMut() -> core::result::Result<T, FlashError<E>>,
 ) -> core::result::Result<T, FlashError<E>> {
     let mut is_first = true;
     loop {
         match open() {
-            Err(FlashError::Damaged(_)) if is_first => is_first = false,
+            Err(FlashError::Damaged(_) | FlashError::Dead) if is_first => is_first = false,
             opened => return opened,
         }
     }

@@ -41,15 +41,20 @@ pub(crate) fn withdraw<F: NorFlash>(flash: &mut F, layout: &Layout) -> Result<()
 
 /// Checks that a log or a page that seems unused has no head, for any word size. A head follows two
 /// marks, whose size depends on the word.
+///
+/// # Errors
+/// [`FlashError::Dead`] for a head that opening has missed, as when the chip was not yet awake.
 #[inline(never)]
 pub(crate) fn check_headless<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> Result<(), F> {
     let mut mark = bytes_of(BLOCK);
     while mark >= 4 {
-        if mark * 2 + bytes_of(HEAD_BYTES) <= length
-            && mark != mark_bytes::<F>()
-            && read_head(flash, at + mark * 2).is_some()
-        {
-            return Err(FlashError::Layout(LayoutError::Changed));
+        if mark * 2 + bytes_of(HEAD_BYTES) <= length && read_head(flash, at + mark * 2).is_some() {
+            let is_missed = mark == mark_bytes::<F>();
+            return Err(if is_missed {
+                FlashError::Dead
+            } else {
+                FlashError::Layout(LayoutError::Changed)
+            });
         }
         mark /= 2;
     }

@@ -122,7 +122,10 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
         }
         self.is_dead = true;
         if self.generation == 0 {
+            // The chip may not have been awake so far. Only reading a head back proves that it is.
+            self.check_headless(self.pages.start)?;
             self.begin(None)?;
+            self.check_headless(self.page + bytes_of(F::ERASE_SIZE))?;
         }
         if self.next + Self::slot() > self.page + bytes_of(F::ERASE_SIZE) {
             self.begin(Some(record))?;
@@ -176,10 +179,11 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
         let (mut unread, mut unread_beyond_first, mut doubtful) = (None, false, 0);
         self.generation = 0;
         while at < self.pages.end {
-            let mark = read_mark(&mut self.flash, at + mark_bytes::<F>());
+            // The head comes first: a valid one proves that the chip is awake for the mark.
             let mut head = [0; HEAD_BYTES];
             let head =
                 read(&mut self.flash, head_at::<F>(at), &mut head).map(|()| decode_head(head));
+            let mark = read_mark(&mut self.flash, at + mark_bytes::<F>());
             match head {
                 Ok(Some((_, owner))) if owner != self.owner => return Err(FlashError::Foreign),
                 Ok(Some((generation, _))) => {

@@ -1,6 +1,7 @@
 //! The flash storage on simulated NOR flash.
 
 mod ageing;
+mod asleep;
 mod crash;
 mod damage;
 mod first_start;

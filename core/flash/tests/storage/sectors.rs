@@ -120,7 +120,7 @@ fn a_weak_bit_in_a_mark_is_not_taken_for_a_large_sector() {
 #[test]
 fn a_read_that_fails_during_the_probe_is_not_taken_for_a_large_sector() {
     let first = &script(&State::default(), 1, 1)[0];
-    for read in 0..100 {
+    for read in 0..200 {
         let chip = Chip::new(PAGES);
         let mut flash = Flash::open_ring(chip.clone(), ring(3), IDENTITY).unwrap();
         chip.age(Ageing { failing_reads: read..read + 1, ..Ageing::default() });
