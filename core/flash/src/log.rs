@@ -750,7 +750,7 @@ impl Log {
         } else {
             self.leave_notice(flash)?;
         }
-        check_sectors(flash, &self.ring)?;
+        check_sectors(flash, &self.ring, self.identity)?;
         self.is_probed = true;
         Ok(())
     }

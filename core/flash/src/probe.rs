@@ -10,16 +10,22 @@
 use embedded_storage::nor_flash::NorFlash;
 
 use crate::error::FlashError;
+use crate::format::Identity;
 use crate::medium::{
     Result, bytes_of, erase_worn_page, is_blank, mark_bytes, write_worn_mark, zeros,
 };
+use crate::notice;
 use crate::ring::Ring;
 
 /// Checks that the logs and areas can be erased independently.
 ///
 /// The ring must hold nothing but the notice, which makes it count as blank after a power loss. So
-/// the notice's page is never erased, and serves as a mark itself.
-pub(crate) fn check_sectors<F: NorFlash>(flash: &mut F, ring: &Ring) -> Result<(), F> {
+/// the notice's page is not erased, and serves as a mark itself.
+pub(crate) fn check_sectors<F: NorFlash>(
+    flash: &mut F,
+    ring: &Ring,
+    identity: Identity,
+) -> Result<(), F> {
     let page = bytes_of(F::ERASE_SIZE);
     let (notice, last) = (ring.area(0), ring.places - 2);
     let mut erased = notice;
@@ -32,6 +38,8 @@ pub(crate) fn check_sectors<F: NorFlash>(flash: &mut F, ring: &Ring) -> Result<(
         if kept != notice {
             if kept != erased {
                 erase_worn_page(flash, kept)?;
+                // The last page of its area may share a sector with the notice.
+                notice::leave(flash, &ring.first, identity)?;
             }
             // A bit that no longer erases would survive in any sector, so avoid it.
             mark = kept + page - mark_bytes::<F>();

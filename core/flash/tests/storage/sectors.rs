@@ -71,9 +71,19 @@ fn large_pages_are_probed_with_two_erases() {
 fn large_sectors_within_the_logs_and_areas_do_no_harm() {
     let (chip, mut state) = (with_even_sectors(4), State::default());
     let mut flash = Flash::open_ring(chip.clone(), ring(3), IDENTITY).unwrap();
-    for step in script(&state, 4, 300) {
-        act(&mut flash, &step).unwrap();
-        state = state.after(&step);
+    for (place, step) in script(&state, 4, 300).iter().enumerate() {
+        // The first step probes.
+        chip.watch(if place == 0 { 20 } else { 1 });
+        act(&mut flash, step).unwrap();
+        let after = state.after(step);
+        for cut in chip.take_cuts() {
+            let found = Flash::open_ring(cut, ring(3), IDENTITY).map(|mut it| State::of(&mut it));
+            assert!(
+                found.as_ref().is_ok_and(|it| [&state, &after].contains(&it)),
+                "step {place}: {found:?}"
+            );
+        }
+        state = after;
     }
     assert_eq!(State::of(&mut Flash::open_ring(chip, ring(3), IDENTITY).unwrap()), state);
 }
