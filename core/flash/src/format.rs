@@ -112,6 +112,11 @@ pub(crate) fn decode_head(bytes: [u8; HEAD_BYTES]) -> Option<(u64, Identity)> {
     (encode_head(generation, identity) == bytes).then_some((generation, identity))
 }
 
+/// Whether programming more bits could give these bytes a head's magic.
+pub(crate) fn could_become_head(bytes: &[u8; HEAD_BYTES]) -> bool {
+    bytes.iter().zip(MAGIC).all(|(byte, magic)| byte & magic == magic)
+}
+
 impl RecordHead {
     /// Finishes the checksum from a digest of the record's parts.
     pub(crate) fn sum(digest: Digest, length: u32, parts: u32, generation: u64) -> u32 {

@@ -105,7 +105,7 @@ pub(crate) struct Plan<'p> {
 struct LogHeader {
     generation: Option<(u64, Identity)>,
     is_readable: bool,
-    /// Whether the head is invalid, but more than a few worn bits.
+    /// Whether the head is invalid, but neither a few worn bits nor other data.
     is_torn: bool,
     mark: Mark,
     void: Mark,
@@ -386,7 +386,8 @@ impl Log {
         let void = read_mark(flash, at + mark_bytes::<F>());
         let generation = format::decode_head(head);
         let written = head.iter().filter(|byte| **byte != 0xff).count();
-        let is_torn = generation.is_none() && written > HEAD_BYTES / 2;
+        let is_torn =
+            generation.is_none() && written > HEAD_BYTES / 2 && format::could_become_head(&head);
         LogHeader { generation, is_readable, is_torn, mark, void }
     }
 

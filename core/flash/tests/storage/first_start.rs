@@ -1,7 +1,7 @@
 //! Flash that has never held a node.
 
 use coracle::{EntryId, Index, Term};
-use coracle_flash::{Flash, FlashError};
+use coracle_flash::{Flash, FlashError, Ring};
 
 use crate::nor::Nor;
 use crate::script::{IDENTITY, Picture, State, Step, act, layout, script};
@@ -66,4 +66,18 @@ fn a_snapshot_that_is_stored_before_the_first_log_survives_the_probe() {
         let mut flash = Flash::open(chip.copy(), layout(PAGE), IDENTITY).unwrap();
         assert_eq!(State::of(&mut flash), State::default().after(&first).after(&write));
     }
+}
+
+/// Erasing them all at once would outlast a watchdog.
+#[test]
+fn logs_that_hold_other_data_are_not_erased_before_their_turn() {
+    let ring = Ring::new(layout(PAGE), 4 * layout(PAGE).bytes());
+    let first = &script(&State::default(), 1, 1)[0];
+    let chip = Nor::<1, 4, 256>::new(97);
+    chip.overwrite(&[0x55; 97 * 256]);
+    act(&mut Flash::open_ring(chip.clone(), ring, IDENTITY).unwrap(), first).unwrap();
+    let mut flash = Flash::open_ring(chip.clone(), ring, IDENTITY).unwrap();
+    assert_eq!(State::of(&mut flash), State::default().after(first));
+    // The two copies in the middle.
+    assert_eq!(chip.erases()[25..73], [0; 48]);
 }
