@@ -790,7 +790,8 @@ impl Log {
             Some(left) => self.retire(flash, left)?,
             None => notice::withdraw(flash, &self.ring.first)?,
         }
-        if self.failures == failures { Ok(()) } else { self.retire_others(flash) }
+        // Opening has retired the others only if it found a log.
+        if left.is_some() && self.failures == failures { Ok(()) } else { self.retire_others(flash) }
     }
 
     /// Writes the plan to a log, which becomes the current one unless this fails.

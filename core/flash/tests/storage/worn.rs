@@ -149,6 +149,27 @@ fn a_torn_head_that_cannot_be_erased_never_replaces_acknowledged_data() {
     assert!(opened > 5, "{opened}");
 }
 
+/// An earlier first start has skipped two logs, and lost power while the third got its head.
+#[test]
+fn a_torn_head_from_before_the_first_log_never_replaces_acknowledged_data() {
+    let (earlier, chip) = (Chip::new(2 * COPY), Chip::new(2 * COPY));
+    [0, 2].iter().for_each(|page| earlier.wear_out((page * 1024 + 500) * 8, false));
+    assert_eq!(play(&earlier, 1), 2);
+    // The third log without its marks, and with a weak bit in its generation.
+    let (head, weak) = (COPY * 1024 + 8, (COPY * 1024 + 16) * 8 + 7);
+    let mut torn = chip.bytes();
+    torn[head..].copy_from_slice(&earlier.bytes()[head..]);
+    chip.overwrite(&torn);
+    chip.flip(weak);
+    let mut flash = open(&chip);
+    script(&State::default(), 4, 8).iter().for_each(|step| act(&mut flash, step).unwrap());
+    let state = State::of(&mut flash);
+    if chip.bytes()[head + 8] == torn[head + 8] | 0x80 {
+        chip.flip(weak);
+    }
+    assert_eq!(State::of(&mut open(&chip)), state);
+}
+
 #[test]
 fn a_member_stops_with_its_data_intact_when_no_other_log_works() {
     let chip = Chip::new(2 * COPY);
