@@ -282,11 +282,11 @@ impl Log {
     ) -> Result<(), F> {
         let before = self.live_zeros(flash, next);
         let erased = erase_pages(flash, at, length);
-        // A log with an unreadable mark cannot be compared, but must still be replaced.
-        if let (Ok(before), Ok(()) | Err(FlashError::NotErased(_))) = (before, &erased)
-            && !self.live_zeros(flash, next).is_ok_and(|after| after >= before)
+        if matches!(erased, Ok(()) | Err(FlashError::NotErased(_)))
+            && !before
+                .is_ok_and(|before| self.live_zeros(flash, next).is_ok_and(|after| after >= before))
         {
-            // A torn mark may read differently each time, so the checksums decide.
+            // A torn mark may be unreadable or unstable, so the checksums decide.
             self.check_live(flash, at, next).map_err(|error| match error {
                 FlashError::Damaged(_) => FlashError::SectorTooLarge(at),
                 error => error,

@@ -4,7 +4,7 @@ use coracle_flash::{Flash, FlashError, LastRecord, Layout, Ring};
 
 use crate::nor::{Ageing, Nor};
 use crate::record::record;
-use crate::script::{IDENTITY, State, act, layout, script};
+use crate::script::{IDENTITY, Picture, State, Step, act, layout, script};
 
 type Chip = Nor<1, 4, 256>;
 
@@ -110,6 +110,25 @@ fn a_ring_in_use_acknowledges_nothing_once_an_erase_has_destroyed_its_data() {
         }
     }
     assert!(stopped >= 10, "{stopped}");
+}
+
+#[test]
+fn a_read_that_fails_before_an_erase_does_not_hide_what_it_destroys() {
+    let used = Chip::new(PAGES);
+    let mut flash = Flash::open_ring(used.clone(), ring(3), IDENTITY).unwrap();
+    act(&mut flash, &script(&State::default(), 1, 1)[0]).unwrap();
+    let last = State::of(&mut flash).last();
+    let save = Step::Save(Picture { applied: last, base: last, contents: vec![5; 30] });
+    act(&mut flash, &save).unwrap();
+    let write = &script(&State::of(&mut flash), 1, 1)[0];
+    // The snapshot's area, and the first page of the next log.
+    used.join(20..25);
+    for read in 0..100 {
+        let chip = used.copy();
+        let mut flash = Flash::open_ring(chip.clone(), ring(3), IDENTITY).unwrap();
+        chip.age(Ageing { failing_reads: read..read + 1, ..Ageing::default() });
+        assert!(act(&mut flash, write).is_err(), "read {read}");
+    }
 }
 
 /// A mark whose write was interrupted may read differently each time.
