@@ -91,7 +91,11 @@ typedef struct coracle_options {
 } coracle_options;
 
 /* Flash, or a file used like flash. The callbacks return zero once the operation is durable. A
- * node restarted with the same flash resumes as the same member. */
+ * node restarted with the same flash resumes as the same member.
+ *
+ * If write or erase returns nonzero, the node stops. A ring skips a worn page only if they return
+ * zero and the page reads back wrong. So when the chip reports a failure, wait until it is idle
+ * and read the range: return zero if it differs from what was asked, and nonzero otherwise. */
 typedef struct coracle_flash {
     size_t size; /* set by coracle_flash_default() */
 

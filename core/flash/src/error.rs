@@ -9,7 +9,8 @@ use coracle::{RecoverError, SetupError};
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum FlashError<E> {
-    /// The driver failed to write or erase. All acknowledged data is intact.
+    /// The driver failed to write or erase. All acknowledged data is intact. This never counts as
+    /// wear; see [Sizing](crate#sizing) for what a driver returns for a worn page.
     Driver(E),
     /// The driver cannot read this address, which holds acknowledged data; that data was not
     /// changed. If the error persists, clear the range with [`erase`](crate::erase), and let the

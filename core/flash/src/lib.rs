@@ -41,6 +41,11 @@
 //! [`Flash::wear`] reports the erases so far, and the life that is left. A ring skips a log or an
 //! area that no longer erases or writes, and [`Wear::failures`] counts that.
 //!
+//! It finds such a place by reading back. An error from the driver's `write` or `erase` stops the
+//! node instead, since the chip may still be busy and its reads prove nothing. So when the chip
+//! reports a failure, the driver should wait until it is idle and read the range: return `Ok` if
+//! that differs from what was asked, and the error otherwise.
+//!
 //! Erases and writes block the node's calls. A leader is replaced if erasing one log and one area
 //! takes longer than the election timeout.
 //!
