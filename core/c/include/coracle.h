@@ -102,7 +102,8 @@ typedef struct coracle_flash {
     void *context; /* the first argument of the functions below */
     int (*read)(void *context, uint32_t from, void *into, size_t length);
     /* Writes whole words of CORACLE_FLASH_WORD_BYTES. A word is written once per erase, and
-     * possibly a second time with zeros. */
+     * possibly a second time with zeros. No write crosses a multiple of 256 bytes, the program
+     * page of SPI NOR flash. */
     int (*write)(void *context, uint32_t at, const void *bytes, size_t length);
     /* Erases whole pages of CORACLE_FLASH_PAGE_BYTES to 0xff, and nothing else. So build the
      * library with the size of the chip's largest sector in this range. */

@@ -141,7 +141,17 @@ impl NorFlash for Driver {
     }
 
     fn write(&mut self, offset: u32, bytes: &[u8]) -> Result<(), DriverFailed> {
-        // SAFETY: the callback comes from the options, and the slice has this length.
-        done(unsafe { (self.write)(self.context, offset, bytes.as_ptr().cast(), bytes.len()) })
+        let (mut at, mut rest) = (offset, bytes);
+        while !rest.is_empty() {
+            let room = PROGRAM_PAGE_BYTES - at % PROGRAM_PAGE_BYTES;
+            let length = usize::try_from(room).unwrap_or(usize::MAX).min(rest.len());
+            // SAFETY: the callback comes from the options, and the slice has at least this length.
+            done(unsafe { (self.write)(self.context, at, rest.as_ptr().cast(), length) })?;
+            (at, rest) = (at.saturating_add(room), rest.get(length..).unwrap_or_default());
+        }
+        Ok(())
     }
 }
+
+/// A write to SPI NOR flash wraps around at a multiple of this. Every word size divides it.
+const PROGRAM_PAGE_BYTES: u32 = 256;

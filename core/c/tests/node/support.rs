@@ -288,6 +288,7 @@ unsafe extern "C" fn write(
 ) -> c_int {
     let flash = unsafe { &mut *context.cast::<Flash>() };
     let bytes = unsafe { core::slice::from_raw_parts(from.cast::<u8>(), length) };
+    assert!(at as usize % 256 + length <= 256, "SPI NOR flash would wrap around at {at:#x}");
     for (to, from) in flash.range(at, length).iter_mut().zip(bytes) {
         *to &= from;
     }
