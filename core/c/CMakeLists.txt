@@ -71,7 +71,7 @@ add_custom_target(coracle_build ALL
         --features panic-handler --crate-type staticlib --target-dir ${cargo_dir} ${target_option}
     COMMAND ${CMAKE_COMMAND} -D built=${built} -D library=${library} -D include_dir=${include_dir}
         -D is_elf=${is_elf} -D cargo=${CORACLE_CARGO} -D NM=${CMAKE_NM} -D OBJCOPY=${CMAKE_OBJCOPY}
-        -P ${CMAKE_CURRENT_SOURCE_DIR}/cmake/header.cmake
+        -D target=${CORACLE_TARGET} -P ${CMAKE_CURRENT_SOURCE_DIR}/cmake/header.cmake
     BYPRODUCTS ${library} ${include_dir}/coracle.h ${include_dir}/coracle_build.h
     WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR}
     COMMENT "coracle: building the library with cargo"

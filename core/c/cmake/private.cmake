@@ -27,12 +27,18 @@ function(make_private built private)
     list(TRANSFORM symbols REPLACE "^.+$" "\\0 coracle_private_\\0\n")
     file(WRITE ${private}.names ${symbols})
 
+    # Bare-metal compilers emit no such note, and GNU ld warns if only some objects have one.
+    set(stack_note "")
+    if(target MATCHES "-none")
+        set(stack_note --remove-section=.note.GNU-stack)
+    endif()
+
     # The embedded bitcode still has the old names.
     execute_process(
         COMMAND ${CMAKE_COMMAND} -E env
             LD_LIBRARY_PATH=${sysroot}/lib DYLD_FALLBACK_LIBRARY_PATH=${sysroot}/lib
             ${objcopy} --redefine-syms=${private}.names
-            --remove-section=.llvmbc --remove-section=.llvmcmd ${built} ${private}
+            --remove-section=.llvmbc --remove-section=.llvmcmd ${stack_note} ${built} ${private}
         RESULT_VARIABLE status)
     if(status)
         message(FATAL_ERROR "${objcopy} cannot rename the symbols of ${built}: ${status}")
