@@ -39,6 +39,18 @@ foreach(name IN LISTS capacities)
     endif()
 endforeach()
 
+# A setting that comes after add_subdirectory() is ignored, so show those that must fit the chip.
+function(coracle_shown variable name otherwise)
+    set(${variable} "${${name}}" PARENT_SCOPE)
+    if("${${name}}" STREQUAL "")
+        set(${variable} "${otherwise}" PARENT_SCOPE)
+    endif()
+endfunction()
+coracle_shown(shown_target CORACLE_TARGET "this machine")
+coracle_shown(shown_page CORACLE_FLASH_PAGE_BYTES default)
+coracle_shown(shown_word CORACLE_FLASH_WORD_BYTES default)
+message(STATUS "coracle: target ${shown_target}, flash page ${shown_page}, flash word ${shown_word}")
+
 set(level ${CORACLE_OPTIMISE})
 if(NOT level)
     set(level 3)
