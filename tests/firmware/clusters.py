@@ -140,7 +140,7 @@ def build_c(folder: Path) -> Path:
     (folder / "link.ld").write_text(script.replace("LENGTH = 64K", "LENGTH = 32K"))
     command = ["arm-none-eabi-gcc", "-std=c99", "-Wall", "-Wextra", "-Werror", "-ffreestanding", "-mcpu=cortex-m3"]
     command += ["-mthumb", "-Os", "-Iinclude", str(ROOT / "tests/firmware/board.c"), "-nostdlib", "-Tlink.ld"]
-    command += ["-Wl,--gc-sections,-z,noexecstack", "-L.", "-lcoracle", "-lgcc"]
+    command += ["-Wl,--gc-sections", "-L.", "-lcoracle", "-lgcc"]
     for name, macros in C_IMAGES.items():
         subprocess.run([*command, *(f"-D{macro}" for macro in macros), "-o", name], cwd=folder, check=True)
     return folder
