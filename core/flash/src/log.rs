@@ -282,12 +282,13 @@ impl Log {
     ) -> Result<(), F> {
         let before = self.live_zeros(flash, next);
         let erased = erase_pages(flash, at, length);
+        let was_readable = before.is_ok();
         if matches!(erased, Ok(()) | Err(FlashError::NotErased(_)))
             && !before
                 .is_ok_and(|before| self.live_zeros(flash, next).is_ok_and(|after| after >= before))
         {
             // A torn mark may be unreadable or unstable, so the checksums decide.
-            self.check_live(flash, at, next).map_err(|error| match error {
+            self.check_live(flash, at, next, was_readable).map_err(|error| match error {
                 FlashError::Damaged(_) => FlashError::SectorTooLarge(at),
                 error => error,
             })?;
@@ -301,12 +302,18 @@ impl Log {
         flash: &mut F,
         erased: u32,
         next: Option<&Kept>,
+        was_readable: bool,
     ) -> Result<(), F> {
         let Some(current) = self.current else { return Ok(()) };
         check_kept(flash, self.ring.log(current) + mark_bytes::<F>() * 2, erased)?;
-        self.verify(flash)?;
-        let mut snapshots = [self.kept.as_ref(), next].into_iter().flatten();
-        snapshots.try_for_each(|kept| area::check(flash, &self.ring, kept))
+        // An erase leaves readable bytes. What was unreadable before may be about to be replaced.
+        let excuse = |checked| match checked {
+            Err(FlashError::Unreadable(..)) if !was_readable => Ok(()),
+            checked => checked,
+        };
+        excuse(self.verify(flash))?;
+        excuse(self.kept.as_ref().map_or(Ok(()), |kept| area::check(flash, &self.ring, kept)))?;
+        next.map_or(Ok(()), |kept| area::check(flash, &self.ring, kept))
     }
 
     /// Counts the programmed bits of this log, its snapshot and the `next` snapshot.

@@ -48,7 +48,10 @@ pub(crate) fn withdraw<F: NorFlash>(flash: &mut F, layout: &Layout) -> Result<()
 pub(crate) fn check_headless<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> Result<(), F> {
     let mut mark = bytes_of(BLOCK);
     while mark >= 4 {
-        if mark * 2 + bytes_of(HEAD_BYTES) <= length && read_head(flash, at + mark * 2).is_some() {
+        // Generation zero is a notice that another layout has left.
+        if mark * 2 + bytes_of(HEAD_BYTES) <= length
+            && read_head(flash, at + mark * 2).is_some_and(|(generation, _)| generation > 0)
+        {
             let is_missed = mark == mark_bytes::<F>();
             return Err(if is_missed {
                 FlashError::Dead

@@ -131,6 +131,21 @@ fn a_read_that_fails_before_an_erase_does_not_hide_what_it_destroys() {
     }
 }
 
+#[test]
+fn a_snapshot_that_has_become_unreadable_can_still_be_replaced() {
+    let (chip, layout) = (Nor::<1, 8, 256>::with_ecc(PAGES), layout(256));
+    let mut flash = Flash::open(chip.clone(), layout, IDENTITY).unwrap();
+    act(&mut flash, &script(&State::default(), 1, 1)[0]).unwrap();
+    let last = State::of(&mut flash).last();
+    let save = |byte| Step::Save(Picture { applied: last, base: last, contents: vec![byte; 64] });
+    act(&mut flash, &save(5)).unwrap();
+    let contents = chip.bytes().windows(64).position(|it| it == [5; 64]).unwrap();
+    chip.spoil(contents + 16);
+    act(&mut flash, &save(6)).unwrap();
+    let state = State::of(&mut flash);
+    assert_eq!(State::of(&mut Flash::open(chip.copy(), layout, IDENTITY).unwrap()), state);
+}
+
 /// A mark whose write was interrupted may read differently each time.
 #[test]
 fn a_weak_bit_in_a_mark_is_not_taken_for_a_large_sector() {
