@@ -62,7 +62,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     pub(super) fn compact_long_log(&mut self) -> Result<(), <P::Storage as Storage>::Error> {
         #[cfg(feature = "alloc")]
         {
-            self.storage.report_followers(self.raft.compactable(), self.raft.is_sending_snapshot());
+            self.storage
+                .report_followers(self.raft.compactable(), self.raft.is_transfer_advancing());
             self.raft.set_floor(self.storage.floor());
         }
         if self.raft.is_log_crowded() {

@@ -173,6 +173,21 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         })
     }
 
+    /// Whether a follower is accepting chunks, or may still be installing them. One whose disk is full or
+    /// hangs answers too, but must not postpone our next snapshot.
+    #[cfg(feature = "alloc")]
+    pub(crate) fn is_transfer_advancing(&self) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        leader.progress.iter().enumerate().any(|(peer, progress)| {
+            let CatchUp::Sending(chunks) = &progress.catch_up else { return false };
+            let span = match chunks.is_whole() {
+                true => self.installing_span(peer, chunks),
+                false => self.stall_time(),
+            };
+            chunks.has_begun() && self.now.since(chunks.news_at()) < span
+        })
+    }
+
     /// The base that the log would have after a snapshot taken now.
     ///
     /// An eighth of the log is kept for followers that lag slightly, unless an append has failed

@@ -180,6 +180,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 limit,
             )
         };
+        // A snapshot's small chunks get past an entry that the path cannot carry.
+        let is_blocked = progress.path.blocked_by().is_some() && at.index < base.index;
+        let most = if is_blocked { limit } else { most };
         let (prev, run, last) = match found {
             StoredEntries::Found { prev, run, last } if run.len() <= most => (prev, run, last),
             StoredEntries::NotYet => {

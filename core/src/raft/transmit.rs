@@ -208,6 +208,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     #[inline]
     fn heartbeat_below(&self, progress: &Progress) -> EntryId {
         match &progress.catch_up {
+            // It would reject our base even after the install.
+            #[cfg(feature = "alloc")]
+            CatchUp::Sending(chunks) if chunks.name.last < self.log.base() => chunks.name.last,
             CatchUp::Log | CatchUp::Wanting | CatchUp::Sending(_) => self.log.base(),
             #[cfg(feature = "alloc")]
             CatchUp::Stored(stored) => stored.heartbeat_entry(progress),

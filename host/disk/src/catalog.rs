@@ -72,7 +72,7 @@ impl Catalog {
             Some((_, records))
                 if !is_replacing
                     && records.segment == record.segment
-                    && record.end - records.start <= SPAN_BYTES =>
+                    && (record.end == records.end || record.end - records.start <= SPAN_BYTES) =>
             {
                 records.end = record.end;
             }
@@ -82,6 +82,10 @@ impl Catalog {
         for entry in walk(run, first).flatten() {
             if self.terms.last().is_none_or(|it| it.term != entry.id.term) {
                 self.terms.push(entry.id);
+            }
+            // Damage may have raised the floor to an entry that was not committed.
+            if entry.id.index == self.floor.index {
+                self.floor = entry.id;
             }
             self.last = entry.id.index;
         }

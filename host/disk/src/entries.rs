@@ -9,6 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle::{EntryId, Index, StoredEntries};
+use rustix::io::Errno;
 
 use crate::catalog::{SharedCatalog, Span};
 use crate::entry::walk;
@@ -66,9 +67,8 @@ impl<F: Files> EntryReader<F> {
         let catalog = self.catalog.clone();
         let (prev, spans) = {
             let catalog = catalog.lock();
-            let Some(prev) = catalog.last_at_or_below(at.index, at.term) else {
-                return StoredEntries::Gone;
-            };
+            let prev = catalog.last_at_or_below(at.index, at.term);
+            let Some(prev) = prev.filter(|it| it.index < upto) else { return StoredEntries::Gone };
             let wanted = catalog.spans_from(prev.index.next()).take_while(|it| it.first <= upto);
             let mut wanted = wanted.take(SPANS_AHEAD);
             self.loaded.retain(|it| it.span.version == catalog.version());
@@ -144,6 +144,8 @@ impl<F: Files> EntryReader<F> {
                 }
                 self.loaded.push_back(loaded);
             }
+            // The node asks again.
+            Err(error) if is_shortage(&error) => {}
             Err(error) => {
                 catalog.forget_upto(span.last);
                 let path = self.files.path(&segment_name(span.records.segment));
@@ -179,6 +181,12 @@ impl Loaded {
         let count = offsets.partition_point(|end| end - offsets[0] <= limit).max(2) - 1;
         (&self.run[offsets[0]..offsets[count]], first.previous().plus(count as u64))
     }
+}
+
+/// Whether the process or the system has run out of memory or file descriptors.
+fn is_shortage(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::OutOfMemory
+        || matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
 /// Spawns the reader thread, which exits when the request channel closes.

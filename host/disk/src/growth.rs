@@ -34,11 +34,11 @@ impl Growth {
     }
 
     pub(crate) const fn on_submitted(&mut self) {
-        self.covered = (self.logged, self.entries);
+        (self.covered, self.is_damaged) = ((self.logged, self.entries), false);
     }
 
     pub(crate) const fn on_saved(&mut self, length: u64) {
-        (self.snapshot, self.is_damaged) = (length, false);
+        self.snapshot = length;
         self.logged = self.logged.saturating_sub(self.covered.0);
         self.entries = self.entries.saturating_sub(self.covered.1);
     }
@@ -72,12 +72,12 @@ impl Growth {
 
     /// A snapshot starts at two thirds of the state's size. With the entries that arrive while it
     /// is written, a restart then reads no more log than state. Small entries take longer to replay, so
-    /// their number counts too. A new snapshot cuts a transfer off, which therefore doubles both limits.
+    /// their number counts too. A new snapshot cuts a transfer off, so during one only twice the bytes count.
     #[inline]
     pub(crate) const fn is_snapshot_due(&self) -> bool {
         let times = if self.is_sent { 2 } else { 1 };
         self.logged >= self.snapshot / 3 * 2 * times
-            || self.entries >= REPLAYED_ENTRIES * times
+            || self.entries >= REPLAYED_ENTRIES && !self.is_sent
             || self.is_damaged
     }
 }
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_due_by_bytes_or_by_entries_and_twice_as_late_during_a_transfer() {
+    fn a_snapshot_is_due_by_bytes_or_by_entries_and_during_a_transfer_by_twice_the_bytes() {
         for (bytes, entries) in [(600 << 20, 1), (1, REPLAYED_ENTRIES)] {
             let mut growth = allowed(900 << 20);
             growth.on_logged(bytes - 1, entries - 1);
@@ -128,7 +128,8 @@ mod tests {
             growth.is_sent = true;
             assert!(!growth.is_snapshot_due());
             growth.on_logged(bytes, entries);
-            assert!(growth.is_snapshot_due());
+            assert_eq!(growth.is_snapshot_due(), entries == 1);
+            growth.is_sent = false;
             growth.on_submitted();
             growth.on_saved(900 << 20);
             assert!(!growth.is_snapshot_due());

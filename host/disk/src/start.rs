@@ -4,8 +4,8 @@ use std::path::Path;
 
 use coracle::rand_core::Rng;
 use coracle::{
-    Index, Memory, Node, NodeId, Options as NodeOptions, Platform, Raft, RaftOf, RecoverError,
-    Seal, SetupError,
+    Index, Memory, Node, NodeId, Options as NodeOptions, Part, Platform, Raft, RaftOf,
+    RecoverError, Seal, SetupError,
 };
 
 use crate::disk::{Disk, News};
@@ -177,7 +177,11 @@ impl Recovered {
         let commit = self.hard.map_or(Index::ZERO, |hard| hard.commit);
         // Half of the log is certain to fit.
         let raft = node.raft();
-        let servers = raft.configuration().members.iter().filter(|it| !it.is_witness());
+        let servers = raft
+            .configuration()
+            .members
+            .iter()
+            .filter(|it| !it.is_witness() && it.part != Part::Learner);
         let logs = servers.map(|it| it.sizes.log).chain([raft.sizes().log]);
         let bytes = logs.clone().map(|log| log.bytes() / 2).min().unwrap_or(0);
         let slots = logs.map(|log| log.slots() as u64 / 2).min().unwrap_or(0);

@@ -207,6 +207,32 @@ fn a_damaged_record_raises_the_floor_and_causes_a_snapshot() {
 }
 
 #[test]
+fn a_floor_that_damage_has_raised_follows_an_overwrite() {
+    let mut rig = long(Rig::stepped(OPTIONS).0);
+    let first = rig.files.list().unwrap().into_iter().filter(|it| it.starts_with("log-")).min();
+    rig.files.files.spoil(&first.unwrap(), 500);
+    assert_eq!(read(&mut rig, 1), StoredEntries::Gone);
+    let index = rig.disk.floor().unwrap().index;
+    let last = EntryId { term: Term(2), index: index.next() };
+    let write = Write { hard: Some(hard(2)), first: index, runs: [&[2, 0, 2, 0]; 2], last };
+    rig.disk.persist(&write, receipt()).unwrap();
+    rig.finish(|news| news.durable.is_some()).unwrap();
+    let old = EntryId { term: Term(1), index };
+    assert_eq!(rig.disk.read_entries(old, last.index, 100), StoredEntries::Gone);
+    assert_eq!(rig.disk.floor(), Some(EntryId { term: Term(2), index }));
+}
+
+#[test]
+fn a_large_record_of_many_writes_is_read_once() {
+    let mut rig = Rig::stepped(Options { segment_bytes: 2 << 20, ..OPTIONS }).0;
+    (0..200).for_each(|_| rig.submit(20, 100));
+    rig.finish(|news| news.durable.is_some()).unwrap();
+    let at = EntryId { term: ANY_TERM, index: Index(1) };
+    let found = rig.disk.read_entries(at, Index(4001), usize::MAX);
+    assert!(matches!(found, StoredEntries::Found { last, .. } if last.index == Index(4001)));
+}
+
+#[test]
 fn a_thread_reads_the_entries() {
     let mut rig = long(Rig::threaded(OPTIONS));
     let mut held = 1;

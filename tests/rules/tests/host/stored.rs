@@ -2,7 +2,7 @@
 
 use coracle::{EntryId, Index};
 use coracle_rules::harness::{
-    ONE, Sent, THREE, at, chunk_taken, entries, matched, mismatch, voters,
+    ELECTION_MAX, HEARTBEAT, ONE, Sent, THREE, at, chunk_taken, entries, matched, mismatch, voters,
 };
 
 use crate::long_log::{base, drop_beyond, fall_silent, snapshot_end, snapshots};
@@ -119,6 +119,14 @@ fn a_follower_below_the_floor_gets_the_stored_snapshot_however_old_and_then_entr
     leader.hears(THREE, chunk_taken(2, number, end, 1, 0));
     assert_eq!(drop_beyond(&mut leader, end + 120).map(|(_, taken)| taken), Ok(0));
     assert_eq!(leader.node.storage().followers, (Index(8), true));
+    // It answers, but accepts no more.
+    for _ in 0..=4 * ELECTION_MAX.0 / HEARTBEAT.0 {
+        let (number, append) =
+            leader.beat(&[ONE]).appends_to(THREE).map(|(n, it)| (n, it.prev)).last().unwrap();
+        assert_eq!(append, at(2, end), "it will have this entry after the install");
+        leader.hears(THREE, chunk_taken(2, number, end, 1, 0));
+    }
+    assert_eq!(leader.node.storage().followers, (Index(8), false));
     leader.hears(THREE, matched(2, number, end));
     let sent = leader.poll();
     catch_up(&mut leader, sent, end);
