@@ -40,7 +40,8 @@ coracle_sim::excuses! {
         "if no healthy, willing server can get the log of one with `--never-lead`, the option is \
          removed, or that server is recovered if it has no disk. First a client's error must \
          name the option, or a leader that cannot hand over must warn of its disk. Reads may fail if that \
-         server's disk is among several full ones",
+         server's disk is among several full ones. A founder has no mishap if no other \
+         server may lead: a second cluster would then only raise an alarm",
         "the option asks the cluster to wait, and a voter cannot lend entries that it has \
          compacted. With full disks, only the one with the shorter log can serve";
     LOST_FIRST_START:

@@ -137,11 +137,17 @@ impl Cause {
             let base = lender.base;
             willing.iter().any(|it| it.last.index >= base.index && it.last.term >= base.term)
         };
+        let has_lender = reluctant.iter().any(|it| can_help(it));
         let blocking: Vec<_> = reluctant.into_iter().filter(|it| !can_help(it)).collect();
         let newest = blocking.iter().max_by_key(|it| it.last)?;
+        // Nor does a witness vote for a server that lacks what it has seen.
+        let needs_it =
+            |seen| seen <= newest.last && !has_lender && willing.iter().all(|it| it.last < seen);
         Self::no_majority(members, |member| {
-            let is_it = |status: &Status| status.member == member.member;
-            !statuses.iter().any(is_it) || blocking.iter().any(|it| is_it(it))
+            let is_it = |status: &&Status| status.member == member.member;
+            let status = statuses.iter().find(is_it);
+            status.is_none_or(|it| member.is_witness() && needs_it(it.last))
+                || blocking.iter().any(is_it)
         })?;
         let is_durable = newest.health.is_some_and(|it| it.is_durable);
         Some(Self::NeverLeads { node: newest.member.id, is_durable })
