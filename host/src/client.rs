@@ -134,7 +134,9 @@ impl Task {
                     Mutation::Set { key, value, life: how.life() },
                 ))
             }
-            Request::Delete { key } if arguments.in_steps => Self::DeleteInSteps { prefix: key },
+            Request::Delete { key } if arguments.prefix && arguments.in_steps => {
+                Self::DeleteInSteps { prefix: key }
+            }
             Request::Delete { key } if arguments.prefix => Self::Change(Transaction::one(
                 None,
                 Mutation::DeletePrefix { prefix: key.into_bytes() },

@@ -44,7 +44,13 @@ pub struct ClientArguments {
     #[arg(long, conflicts_with_all = ["if_version", "if_value"], help_heading = DEL)]
     pub prefix: bool,
     /// With --prefix, take several changes for more than 32,768 keys; exit with 3 if some may remain
-    #[arg(long, requires = "prefix", help_heading = DEL)]
+    // clap waives `requires` if an option is given that conflicts with the required one.
+    #[arg(
+        long,
+        requires = "prefix",
+        conflicts_with_all = ["if_version", "if_value"],
+        help_heading = DEL
+    )]
     pub in_steps: bool,
     /// Options of `set` and `del`.
     #[command(flatten)]
@@ -142,9 +148,10 @@ impl ClientArguments {
             &self.change;
         let ListArguments { keys, limit, after } = &self.list;
         let WatchArguments { exact, from, exec } = &self.watch;
-        let options: [(bool, &str, &[&str]); 15] = [
+        let options: [(bool, &str, &[&str]); 16] = [
             (self.raw, "raw", &["get"]),
             (self.prefix, "prefix", &["del"]),
+            (self.in_steps, "in-steps", &["del"]),
             (*stdin, "stdin", &["set"]),
             (file.is_some(), "file", &["set"]),
             (*if_absent, "if-absent", &["set"]),

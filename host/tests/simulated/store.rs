@@ -190,3 +190,16 @@ fn more_keys_than_one_change_can_delete_go_in_steps_on_request() {
     let again = trio.done(&["del", "--prefix", "--in-steps", "a/"]);
     assert!(again.ends_with("; 0 keys deleted"), "{again}");
 }
+
+#[test]
+fn in_steps_does_not_turn_a_conditional_deletion_into_one_by_prefix() {
+    let trio = Cluster::steady(&[]);
+    trio.done(&["set", "job", "1"]);
+    trio.done(&["set", "jobs", "1"]);
+    for condition in ["--if-value", "--if-version"] {
+        let refused = trio.client(&["del", "--in-steps", condition, "999", "job"]);
+        assert_eq!(refused.code, Some(1), "{refused:?}");
+        assert!(refused.errors.contains("--in-steps"), "{refused:?}");
+    }
+    assert_eq!(trio.done(&["list", "--keys"]), "job\njobs");
+}
