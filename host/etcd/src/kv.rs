@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coracle_machines::store::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Response};
 use coracle_store::Store;
-use coracle_store::mvcc::{Command, Receipt, Step, View};
+use coracle_store::mvcc::{Archive, Command, Past, Receipt, Step, View};
 
 use crate::error::{self, Result};
 use crate::member::{EtcdApi, random};
@@ -69,7 +69,10 @@ impl EtcdApi {
     async fn view_for(&self, request: &RangeRequest) -> Result<(View, ResponseHeader)> {
         let Some(revision) = request.past() else { return self.read(Store::view).await };
         let (archive, header) = self.read(Store::archive).await?;
-        Ok((archive.past(&request.range(), revision)?.view(), header))
+        let range = request.range();
+        let undo = move |archive: &Archive| archive.past(&range, revision).map(Past::view);
+        let (view, header) = self.search(archive, header, revision + 1, undo).await?;
+        Ok((view?, header))
     }
 
     async fn alone(&self, operation: RequestOp) -> Result<ResponseOp> {

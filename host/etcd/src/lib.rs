@@ -46,6 +46,7 @@ mod messages;
 mod methods;
 mod quota;
 mod range;
+mod search;
 #[cfg(test)]
 mod simulation;
 mod stream;

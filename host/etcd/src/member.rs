@@ -8,7 +8,7 @@ use coracle_machines::store::Response;
 use coracle_server::{Handle, HostNode, Submission, Submitted, View};
 use coracle_store::mvcc::Command;
 use coracle_store::{Refusal, Store};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 use tonic::Code;
 
@@ -26,6 +26,8 @@ pub struct EtcdApi {
     /// Whether no leader has been known for three election timeouts.
     pub is_leaderless: watch::Sender<bool>,
     pub feeds: Feeds,
+    /// Admits one long search at a time. `None` in simulations, which must replay exactly.
+    pub search_turn: Option<Arc<Semaphore>>,
 }
 
 impl EtcdApi {
@@ -33,7 +35,8 @@ impl EtcdApi {
         let (views, view) = watch::channel(None);
         handle.watch(move |view| drop(views.send_replace(Some(view.clone()))));
         let is_leaderless = watch::Sender::new(false);
-        Self { feeds: Feeds::new(handle.clone()), handle, options, view, is_leaderless }
+        let (feeds, search_turn) = (Feeds::new(handle.clone()), Some(Arc::new(Semaphore::new(1))));
+        Self { handle, options, view, is_leaderless, feeds, search_turn }
     }
 
     /// Keeps `is_leaderless` current until the member stops.

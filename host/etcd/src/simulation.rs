@@ -47,7 +47,9 @@ impl Api {
         let mut member = self.member.borrow_mut();
         if member.as_ref().is_none_or(|it| !it.handle.is_running()) {
             let options = Options::new(String::new(), Duration::from_secs(1));
-            *member = Some(Arc::new(EtcdApi::new(self.sim.handle(self.id)?, options)));
+            let mut api = EtcdApi::new(self.sim.handle(self.id)?, options);
+            api.search_turn = None;
+            *member = Some(Arc::new(api));
         }
         member.clone()
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle::Epoch;
-use coracle_store::mvcc::{KeyRange, RevisionError, Update};
+use coracle_store::mvcc::{Archive, KeyRange, RevisionError, Update};
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream, Fuse, ReadyChunks};
 use prost::Message as _;
@@ -220,12 +220,14 @@ impl Stream {
 
     async fn catch_up(&mut self, id: i64, from: u64, through: u64) -> Result<()> {
         let Some(watch) = self.watches.get(&id) else { return Ok(()) };
-        let subscription = Arc::clone(&watch.subscription);
+        let range = watch.subscription.range.clone();
+        let page = move |archive: &Archive| archive.revisions(&range, (from, through), PAGE_BYTES);
         let (archive, header) = self.member.look(|node| node.machine().archive()).await?;
+        let (page, header) = self.member.search(archive, header, from, page).await?;
         if self.feed.as_ref().is_some_and(|feed| feed.epoch.0 != header.cluster_id) {
             return Err(new_epoch());
         }
-        match archive.revisions(&subscription.range, (from, through), PAGE_BYTES) {
+        match page {
             Ok((revisions, next)) => {
                 let mut updates = revisions
                     .iter()

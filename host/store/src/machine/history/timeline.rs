@@ -48,7 +48,7 @@ impl Timeline {
             .map(|(_, it)| it)
     }
 
-    pub(super) const fn end(&self) -> u64 {
+    pub(crate) const fn end(&self) -> u64 {
         self.first + self.changes.len() as u64
     }
 

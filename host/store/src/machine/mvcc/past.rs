@@ -130,6 +130,15 @@ impl Archive {
         revision >= self.oldest
     }
 
+    /// Whether a search from this revision on passes over only a few changes.
+    #[doc(hidden)] // For `coracle-etcd`.
+    #[must_use]
+    pub fn is_recent(&self, revision: u64) -> bool {
+        let first = self.timeline.since(revision).next();
+        self.reaches(revision)
+            && first.is_none_or(|(number, _)| self.timeline.end() - number <= RECENT_CHANGES)
+    }
+
     /// A range as it was at a revision. This searches all later changes.
     ///
     /// # Errors
@@ -284,3 +293,5 @@ impl Update {
 
 /// A page of 1 MiB then passes over at most 65,536 changes.
 const SKIPPED_BYTES: usize = 16;
+/// Few enough that a thousand searches in a row take only milliseconds.
+const RECENT_CHANGES: u64 = 1024;

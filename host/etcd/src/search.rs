@@ -1,0 +1,44 @@
+//! Searches the history without holding up the thread that serves all requests.
+
+use coracle_store::mvcc::Archive;
+use tokio::task::{JoinSet, spawn_blocking};
+
+use crate::error::{self, Result};
+use crate::feed::position;
+use crate::member::EtcdApi;
+use crate::messages::ResponseHeader;
+
+impl EtcdApi {
+    /// Runs a search that starts at the revision `from`. A long one waits for its turn on another
+    /// thread, and then uses a newer archive and header.
+    pub async fn search<T: Send + 'static>(
+        &self,
+        archive: Archive,
+        header: ResponseHeader,
+        from: u64,
+        search: impl FnOnce(&Archive) -> T + Send + 'static,
+    ) -> Result<(T, ResponseHeader)> {
+        let Some(turn) = self.search_turn.clone().filter(|_| !archive.is_recent(from)) else {
+            return Ok((search(&archive), header));
+        };
+        // While waiting, it would keep the changes in memory that leave the history.
+        drop(archive);
+        let handle = self.handle.clone();
+        // A stream is not polled while its client does not read, so it must not hold the turn
+        // itself. Dropping the set cancels the task.
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            let permit = turn.acquire_owned().await.ok()?;
+            let pending = handle.begin_look(|node| (node.machine().archive(), position(node)));
+            let (archive, position) = pending.await.ok()?;
+            let run = move || {
+                let _permit = permit;
+                (search(&archive), position)
+            };
+            spawn_blocking(run).await.ok()
+        });
+        let searched = task.join_next().await.and_then(|joined| joined.ok()?);
+        let (found, (epoch, revision)) = searched.ok_or(error::STOPPED)?;
+        Ok((found, self.header(epoch, revision)))
+    }
+}
