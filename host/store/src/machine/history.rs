@@ -25,9 +25,11 @@ pub(crate) struct History {
     timeline: Timeline,
     by_key: KeyIndex,
     size: Size,
-    /// The part of `size` that belongs to the newest version.
+    /// The part of `size` that belongs to the newest version, plus the values that it has removed
+    /// and earlier changes still own.
     newest_size: Size,
-    /// An upper estimate of the memory that all changes take.
+    /// An upper estimate of the memory that all changes take, without the values that uncounted
+    /// ones have replaced.
     memory: usize,
     /// The history is complete from this version on; zero while that is unknown.
     from: u64,
@@ -146,6 +148,10 @@ impl History {
         let is_counted = self.newest_size.changes < MOST_CHANGES / 4
             && (self.newest_size.bytes < MOST_BYTES / 4 || matches!(to, Fate::Set(_)));
         let owns_before = before.as_ref().is_some_and(|before| before.version < self.from);
+        if !owns_before && !matches!(to, Fate::Set(_)) {
+            // It inherits the value when the change that set it leaves, which then frees nothing.
+            self.newest_size.bytes += before.as_ref().map_or(0, |before| before.value.len());
+        }
         let (key, previous) = self.by_key.push(key, self.end());
         let distance = previous
             .filter(|it| {
@@ -194,8 +200,9 @@ impl History {
             if let (Some(next), Fate::Set(record)) = (next, change.to)
                 && next.distance.take().is_some()
             {
-                self.memory += record.value.len();
+                self.memory -= next.memory();
                 next.before = Some(Box::new(record));
+                self.memory += next.memory();
             }
         }
         self.from = version + 1;
@@ -311,10 +318,12 @@ impl Change {
         Size { changes: 1, bytes: self.key.len() + value + before.map_or(0, |it| it.value.len()) }
     }
 
-    /// An upper estimate of the memory that it keeps in use.
+    /// What it counts against the limit of memory. Dropping older changes could not make up for the
+    /// values of a large deletion, so those come on top.
     fn memory(&self) -> usize {
         let after = if let Fate::Set(record) = &self.to { record.value.len() } else { 0 };
-        let before = self.before.as_ref().map_or(0, |record| record.value.len());
+        let before =
+            self.before.as_ref().filter(|_| self.is_counted).map_or(0, |it| it.value.len());
         CHANGE_OVERHEAD_BYTES + self.key.len() + after + before
     }
 }

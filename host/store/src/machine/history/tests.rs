@@ -69,6 +69,33 @@ fn changes_of_one_key_do_not_copy_the_records_that_they_replace() {
 }
 
 #[test]
+fn a_large_deletion_does_not_evict_the_older_history() {
+    let value = Bytes::from(vec![0; 1 << 20]);
+    let long = |version| Record { value: value.clone(), ..record(version) };
+    let key = |version: u64| Bytes::from(version.to_le_bytes());
+    let versions: Vec<u64> = (1..=1000).collect();
+    // The keys whose changes are still in the history go last, or first.
+    for order in [versions.clone(), versions.iter().rev().copied().collect()] {
+        let mut history = History::default();
+        history.extend(0, Capacity { keys: 1000, bytes: 1 << 30 }, None);
+        for &version in &versions {
+            history.begin(version);
+            history.push(version, key(version), Fate::Set(long(version)), None);
+        }
+        let first = history.first();
+        history.begin(1001);
+        for version in order {
+            history.push(1001, key(version), Fate::Deleted, Some(long(version)));
+        }
+        assert!(history.first() - first <= 5, "{} have left", history.first() - first);
+        while history.first() < history.end() {
+            history.forget_first();
+        }
+        assert_eq!(history.memory, 0);
+    }
+}
+
+#[test]
 fn small_changes_count_with_their_overhead_against_the_memory() {
     let mut history = History::default();
     for version in 1..=400_000 {
