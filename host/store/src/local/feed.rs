@@ -153,7 +153,8 @@ impl Feed {
         member.begin_look(move |node| {
             let store = node.machine();
             let fetch = |(watch, cursor): (Arc<Subscription>, Cursor)| {
-                (store.changes_since(&watch.key, watch.is_prefix, cursor, FETCHED_CHANGES), watch)
+                let (key, is_prefix) = (&watch.key, watch.is_prefix);
+                (store.some_changes_since(key, is_prefix, cursor, FETCHED_CHANGES), watch)
             };
             (node.raft().hard_state().epoch == epoch).then(|| {
                 (lock(&backlog).take(store), batch.into_iter().map(fetch).collect::<Vec<_>>())

@@ -52,7 +52,7 @@ impl LocalClient {
         let read = self.read(move |store| {
             let now = store.version() + 1;
             let start = Cursor { version: from.map_or(now, |from| from.number), skip: 0 };
-            (now, start.version, store.changes_since(&wanted, is_prefix, start, 1).err())
+            (now, start.version, store.some_changes_since(&wanted, is_prefix, start, 1).err())
         });
         let ((now, start, forgotten), epoch) = read.await?;
         if from.and_then(|from| from.epoch).is_some_and(|named| named != epoch) {

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::{
     Store,
-    history::{Change, Fate},
+    history::{Change, Effort, Fate},
     records::{Record, Terms},
 };
 
@@ -58,11 +58,12 @@ impl Store {
 
     pub(super) fn changes(&self, key: &[u8], is_prefix: bool, from: Cursor) -> Answer<'_> {
         let mut page = Page::default();
-        let replayed = self.replay(key, is_prefix, from, MAX_ITEMS, |_, change| {
-            let changed = changed(change);
-            let value = if let Became::Set(value) = &changed.to { Some(value) } else { None };
-            page.push(changed.key, value, changed)
-        });
+        let replayed =
+            self.replay(key, is_prefix, from, MAX_ITEMS, Effort::Bounded, |_, change| {
+                let changed = changed(change);
+                let value = if let Became::Set(value) = &changed.to { Some(value) } else { None };
+                page.push(changed.key, value, changed)
+            });
         match replayed {
             Ok((next, has_more)) => Answer::Changes { next, has_more, changes: page.items },
             Err(from) => Answer::Forgotten { from },
@@ -72,7 +73,7 @@ impl Store {
     pub(super) fn long_changes(&self, key: &[u8], is_prefix: bool, from: Cursor) -> Answer<'_> {
         let mut page = Vec::new();
         let take = |_, change| append(&mut page, &changed(change));
-        match self.replay(key, is_prefix, from, LONG_PAGE_CHANGES, take) {
+        match self.replay(key, is_prefix, from, LONG_PAGE_CHANGES, Effort::Bounded, take) {
             Ok((next, has_more)) => Answer::LongChanges { next, has_more, changes: page.into() },
             Err(from) => Answer::Forgotten { from },
         }

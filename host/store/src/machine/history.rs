@@ -81,6 +81,15 @@ pub(crate) enum Fate {
     Ended,
 }
 
+/// How far one search goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effort {
+    /// Until its page is full, or the history ends.
+    Full,
+    /// It stops early in a long history, so a page that has more may be short or empty.
+    Bounded,
+}
+
 impl History {
     /// The version from which the history is complete; zero while that is unknown.
     pub(crate) const fn from(&self) -> u64 {
@@ -247,13 +256,15 @@ impl History {
     /// The changes to a key or prefix, from a number on, in order.
     ///
     /// It scans the later changes and the index by key in lockstep, so the cost is that of the
-    /// shorter search. If both are long, it also returns the number at which it has stopped.
+    /// shorter search. If both are long and `effort` is bounded, it also returns the number at
+    /// which it has stopped.
     pub(crate) fn matching<'a>(
         &'a self,
         key: &'a [u8],
         is_prefix: bool,
         from: u64,
         most: usize,
+        effort: Effort,
     ) -> (Vec<u64>, Option<u64>) {
         let is_meant = |other: &[u8]| if is_prefix { is_listed(other, key) } else { other == key };
         let keys = self.by_key.keys_from(key).take_while(|(other, _)| {
@@ -266,7 +277,7 @@ impl History {
         });
         let (mut passed, mut indexed) = (Vec::new(), Vec::new());
         for number in from..self.end() {
-            if number - from == most.max(MOST_SCANNED) as u64 {
+            if effort == Effort::Bounded && number - from == most.max(MOST_SCANNED) as u64 {
                 return (passed, Some(number));
             }
             step();
@@ -346,7 +357,7 @@ impl Size {
 
 const MOST_CHANGES: usize = 65_536;
 const MOST_BYTES: usize = 16 << 20;
-/// The changes that one search scans, unless it asks for more.
+/// The changes that a bounded search scans, unless it asks for more.
 const MOST_SCANNED: usize = 16_384;
 /// The limit of memory until the first compaction.
 const UNCOMPACTED_MEMORY: usize = 128 << 20;

@@ -7,7 +7,7 @@ use coracle_machines::store::{Cursor, Life, MAX_SHOWN_BYTES};
 
 use super::{
     Store,
-    history::{Change, Fate},
+    history::{Change, Effort, Fate},
     map::Bytes,
     records::{End, Record},
 };
@@ -34,7 +34,7 @@ pub struct Stored {
 pub struct Changes {
     /// The cursor for the next page.
     pub next: Cursor,
-    /// Whether more changes may be available already.
+    /// Whether more changes are already available.
     pub has_more: bool,
     /// The changes, in order.
     pub changes: Vec<Recorded>,
@@ -90,8 +90,7 @@ impl Store {
         (page.collect(), listed.next().is_none())
     }
 
-    /// Up to `most` changes to a key or prefix, from a cursor on. A long history is searched in
-    /// several calls, so a page that [has more](Changes::has_more) may be short or empty.
+    /// Up to `most` changes to a key or prefix, from a cursor on.
     ///
     /// # Errors
     /// The version at which the history starts, if it does not reach back to the cursor. That is
@@ -103,15 +102,39 @@ impl Store {
         from: Cursor,
         most: usize,
     ) -> Result<Changes, u64> {
+        self.collect_changes(key, is_prefix, from, most, Effort::Full)
+    }
+
+    /// Like `changes_since`, but with [bounded](Effort::Bounded) effort.
+    pub(crate) fn some_changes_since(
+        &self,
+        key: &[u8],
+        is_prefix: bool,
+        from: Cursor,
+        most: usize,
+    ) -> Result<Changes, u64> {
+        self.collect_changes(key, is_prefix, from, most, Effort::Bounded)
+    }
+
+    fn collect_changes(
+        &self,
+        key: &[u8],
+        is_prefix: bool,
+        from: Cursor,
+        most: usize,
+        effort: Effort,
+    ) -> Result<Changes, u64> {
         let mut changes = Vec::new();
-        let (next, has_more) = self.replay(key, is_prefix, from, most, |number, change| {
-            let value = if let Fate::Set(it) = &change.to { Some(it.value.clone()) } else { None };
-            let (key, has_expired) = (change.key.clone(), matches!(change.to, Fate::Ended));
-            let long = value.as_ref().filter(|value| value.len() > MAX_SHOWN_BYTES);
-            let place = Place(long.and_then(|_| Some((self.history.cursor_of(number)?, 0))));
-            changes.push(Recorded { version: change.version, key, value, has_expired, place });
-            true
-        })?;
+        let (next, has_more) =
+            self.replay(key, is_prefix, from, most, effort, |number, change| {
+                let value =
+                    if let Fate::Set(it) = &change.to { Some(it.value.clone()) } else { None };
+                let (key, has_expired) = (change.key.clone(), matches!(change.to, Fate::Ended));
+                let long = value.as_ref().filter(|value| value.len() > MAX_SHOWN_BYTES);
+                let place = Place(long.and_then(|_| Some((self.history.cursor_of(number)?, 0))));
+                changes.push(Recorded { version: change.version, key, value, has_expired, place });
+                true
+            })?;
         Ok(Changes { next, has_more, changes })
     }
 
@@ -160,6 +183,7 @@ impl Store {
         is_prefix: bool,
         from: Cursor,
         most: usize,
+        effort: Effort,
         mut take: impl FnMut(u64, &'a Change) -> bool,
     ) -> Result<(Cursor, bool), u64> {
         if !self.has_versions() {
@@ -174,8 +198,13 @@ impl Store {
         if let Some(from) = history.timeline().after_gap(from.version) {
             return Err(from);
         }
-        let (numbers, stopped) =
-            history.matching(key, is_prefix, history.number_at(from), most.saturating_add(1));
+        let (numbers, stopped) = history.matching(
+            key,
+            is_prefix,
+            history.number_at(from),
+            most.saturating_add(1),
+            effort,
+        );
         for (count, number) in numbers.into_iter().enumerate() {
             if count == most || !history.get(number).is_some_and(|change| take(number, change)) {
                 return Ok((history.cursor_of(number).unwrap_or(from), true));

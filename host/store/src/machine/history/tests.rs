@@ -48,7 +48,8 @@ fn replaced_records_and_the_index_outlive_the_changes_that_leave() {
         let is_meant = |key: Bytes| if is_prefix { key.starts_with(name) } else { *key == *name };
         for from in [first, first + 40_000] {
             let expected = (from..end).filter(|number| is_meant(key(number + 1))).take(500);
-            assert_eq!(history.matching(name, is_prefix, from, 500), (expected.collect(), None));
+            let found = history.matching(name, is_prefix, from, 500, Effort::Bounded);
+            assert_eq!(found, (expected.collect(), None));
         }
     }
 }

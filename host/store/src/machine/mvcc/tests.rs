@@ -302,10 +302,14 @@ fn a_native_watch_searches_a_long_history_in_pages() {
     run(&mut store, keys.iter().map(|_| put("busy", "", 0)).collect()).unwrap();
     run(&mut store, vec![put("a/last", "", 0)]).unwrap();
     let from = store::Cursor { version: 2, skip: 0 };
-    let (steps, first) = during(|| store.changes_since(b"a/", true, from, 16).unwrap());
+    let (steps, first) = during(|| store.some_changes_since(b"a/", true, from, 16).unwrap());
     assert_eq!((steps, first.changes.len(), first.has_more), (16_384, 0, true));
-    let rest = store.changes_since(b"a/", true, first.next, 16).unwrap();
+    let rest = store.some_changes_since(b"a/", true, first.next, 16).unwrap();
     assert_eq!((rest.changes.len(), rest.has_more), (1, false));
+    assert_eq!(during(|| store.changes(b"a/", true, from)).0, 16_384);
+    assert_eq!(during(|| store.long_changes(b"a/", true, from)).0, 16_384);
+    // Programs may take an empty page for the end.
+    assert_eq!(store.changes_since(b"a/", true, from, 16), Ok(rest));
 }
 
 #[test]
