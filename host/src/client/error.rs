@@ -73,6 +73,10 @@ impl fmt::Display for ClientError {
             Self::LeaseLost(id) => {
                 write!(f, "lease {id} is lost: it has ended, or was not renewed in time")
             }
+            Self::Unfinished {
+                deleted,
+                error: error @ (StoreError::Refilled | StoreError::IndistinctKeys),
+            } => write!(f, "stopped after {deleted} keys: {error}, then repeat the command"),
             Self::Unfinished { deleted, error } => write!(
                 f,
                 "stopped after {deleted} keys; repeat the command to delete the rest\n\

@@ -154,7 +154,8 @@ impl Change {
     /// [`Applied::deleted`](crate::Applied::deleted) has their number. It needs level 3.
     ///
     /// A change is refused if its prefixes match more than 32,768 keys.
-    /// [`Client::delete_in_steps`](crate::Client::delete_in_steps) has no such limit.
+    /// [`Client::delete_in_steps`](crate::Client::delete_in_steps) deletes more, unless that many
+    /// share their first 512 bytes.
     #[must_use]
     pub fn delete_prefix(mut self, prefix: impl Into<Vec<u8>>) -> Self {
         self.operations.push(Mutation::DeletePrefix { prefix: prefix.into() });

@@ -52,6 +52,11 @@ pub enum StoreError {
     OtherEpoch,
     /// The lease belongs to a lock. It expires when the holder stops renewing it.
     LeaseOfLock,
+    /// A deletion in steps has given up, because others keep adding keys. Its steps remain in effect.
+    Refilled,
+    /// A deletion in steps has reached more keys with the same first 512 bytes than one change can
+    /// delete. Only etcd's API can tell them apart. Earlier steps remain in effect.
+    IndistinctKeys,
 }
 
 impl StoreError {
@@ -102,6 +107,14 @@ impl fmt::Display for StoreError {
             ),
             Self::LeaseOfLock => f.write_str(
                 "the lease belongs to a lock and cannot be revoked: stop the lock's holder instead",
+            ),
+            Self::Refilled => {
+                f.write_str("others add keys about as fast as they are deleted: stop the writers")
+            }
+            Self::IndistinctKeys => write!(
+                f,
+                "more than {MAX_DELETIONS} keys share their first {MAX_KEY_BYTES} bytes: delete them \
+                 in smaller ranges through etcd's API"
             ),
             Self::Restless => {
                 f.write_str("the keys change faster than they can be read: ask for fewer of them")

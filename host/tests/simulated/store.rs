@@ -203,3 +203,14 @@ fn in_steps_does_not_turn_a_conditional_deletion_into_one_by_prefix() {
     }
     assert_eq!(trio.done(&["list", "--keys"]), "job\njobs");
 }
+
+#[test]
+fn a_deletion_in_steps_that_may_have_left_keys_exits_with_3() {
+    let trio = Cluster::steady(&[]);
+    trio.done(&["set", "--if-absent", "a/1", "1"]);
+    let relay = Relay::start(trio.ports[trio.leader()]);
+    let stopped = relay.client(&["del", "--prefix", "--in-steps", "a/"]);
+    assert_eq!(stopped.code, Some(3), "{stopped:?}");
+    assert!(stopped.errors.starts_with("stopped after 0 keys; repeat the command"), "{stopped:?}");
+    assert!(!stopped.errors.contains("--retry"), "{stopped:?}");
+}

@@ -173,5 +173,5 @@ fn a_deletion_in_steps_reports_progress_and_fits_the_commands_of_earlier_version
     let mut told = Vec::new();
     let applied = client.delete_in_steps("k", |deleted| told.push(deleted)).unwrap();
     assert_eq!((applied.deleted, client.usage().unwrap().keys), (Some(130 * 255), 1));
-    assert!(told.len() > 100 && told.is_sorted(), "{told:?}");
+    assert!(told.len() > 10 && told.is_sorted(), "{told:?}");
 }

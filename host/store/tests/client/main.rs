@@ -2,6 +2,7 @@
 
 mod backup;
 mod cluster;
+mod deleting;
 mod epochs;
 mod locks;
 mod long;
