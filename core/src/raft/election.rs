@@ -205,6 +205,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 campaign.patience =
                     campaign.patience.max(self.latency.broadcast().times(REPLY_DELAYS));
             }
+            // A founder has allowed for its previous write, which may have been a single stall.
+            Role::Leader(leader) if !leader.is_heard => {
+                let span = self.options.timing.election_min.max(self.latency.broadcast().times(2));
+                leader.quorum_at = leader.quorum_at.min(self.now.plus(span));
+            }
             Role::Blank(_) | Role::Follower(_) | Role::PreCandidate(_) | Role::Leader(_) => {}
         }
     }
