@@ -313,6 +313,7 @@ impl Log {
         };
         excuse(self.verify(flash))?;
         excuse(self.kept.as_ref().map_or(Ok(()), |kept| area::check(flash, &self.ring, kept)))?;
+        let next = next.filter(|it| self.kept.as_ref().is_none_or(|kept| kept.area != it.area));
         next.map_or(Ok(()), |kept| area::check(flash, &self.ring, kept))
     }
 
