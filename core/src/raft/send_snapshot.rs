@@ -343,7 +343,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     pub(super) fn end_sending(&mut self, peer: usize, matched: Index) {
         let base = self.log.base().index;
         #[cfg(feature = "alloc")]
-        if self.is_sent_stored(peer) || matched < base && self.begin_stored_after(peer, matched) {
+        if self.is_sent_stored(peer) || matched < base && self.continue_below_base(peer, matched) {
             return;
         }
         let Some(progress) = self.role.progress_mut(peer) else { return };

@@ -137,6 +137,22 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.begin_stored(peer, EntryId { term: ANY_TERM, index })
     }
 
+    /// Goes on with a follower that needed a snapshot, and now holds our entries up to `matched`. Returns
+    /// false if it still needs that snapshot.
+    pub(super) fn continue_below_base(&mut self, peer: usize, matched: Index) -> bool {
+        if self.begin_stored_after(peer, matched) {
+            return true;
+        }
+        // The storage has stopped reading entries since the transfer began.
+        let is_installed = self.role.progress(peer).is_some_and(
+            |it| matches!(it.catch_up, CatchUp::Sending(chunks) if chunks.name.last.index <= matched),
+        );
+        if is_installed {
+            self.begin_sending(peer);
+        }
+        is_installed
+    }
+
     pub(super) fn is_sent_stored(&self, peer: usize) -> bool {
         self.role.progress(peer).is_some_and(|it| matches!(it.catch_up, CatchUp::Stored(_)))
     }
@@ -197,7 +213,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         };
         if prev.index < progress.matched {
             // A delayed rejection has understated the follower's log.
-            self.begin_stored_after(peer, Index::ZERO);
+            if !self.begin_stored_after(peer, Index::ZERO) {
+                self.begin_sending(peer);
+            }
             return None;
         }
         let Role::Leader(leader) = &self.role else { return None };

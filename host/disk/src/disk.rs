@@ -174,7 +174,10 @@ impl<F: Files> Disk<F> {
 
     /// Switches reads to the new snapshot, just as the node learns of it.
     fn on_saved(&mut self, saved: Option<(F::File, Sums)>) -> SaveOutcome {
-        let Some((file, sums)) = saved else { return SaveOutcome::NoRoom };
+        let Some((file, sums)) = saved else {
+            self.growth.on_refused();
+            return SaveOutcome::NoRoom;
+        };
         let summary = sums.summary();
         self.growth.on_saved(summary.length);
         self.replace_kept(KeptSnapshot::File(ReadAhead::new((file, sums), self.shared.mode)));

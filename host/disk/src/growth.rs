@@ -11,6 +11,8 @@ pub(crate) struct Growth {
     pub(crate) is_sent: bool,
     /// Whether a segment is damaged, so that a restart might fail without a new snapshot.
     pub(crate) is_damaged: bool,
+    /// Whether the snapshot being saved is to replace such a segment.
+    is_repairing: bool,
     snapshot: u64,
     logged: u64,
     entries: u64,
@@ -20,8 +22,18 @@ pub(crate) struct Growth {
 
 impl Growth {
     pub(crate) const fn new(snapshot: u64, (logged, entries): (u64, u64), is_marked: bool) -> Self {
-        let (is_sent, is_damaged, covered) = (false, false, (0, 0));
-        Self { memory: None, is_marked, is_sent, is_damaged, snapshot, logged, entries, covered }
+        let (is_sent, is_damaged, is_repairing, covered) = (false, false, false, (0, 0));
+        Self {
+            memory: None,
+            is_marked,
+            is_sent,
+            is_damaged,
+            is_repairing,
+            snapshot,
+            logged,
+            entries,
+            covered,
+        }
     }
 
     pub(crate) const fn snapshot_bytes(&self) -> u64 {
@@ -34,7 +46,12 @@ impl Growth {
     }
 
     pub(crate) const fn on_submitted(&mut self) {
-        (self.covered, self.is_damaged) = ((self.logged, self.entries), false);
+        self.covered = (self.logged, self.entries);
+        (self.is_repairing, self.is_damaged) = (self.is_damaged, false);
+    }
+
+    pub(crate) const fn on_refused(&mut self) {
+        self.is_damaged |= self.is_repairing;
     }
 
     pub(crate) const fn on_saved(&mut self, length: u64) {
@@ -134,6 +151,21 @@ mod tests {
             growth.on_saved(900 << 20);
             assert!(!growth.is_snapshot_due());
         }
+    }
+
+    #[test]
+    fn damage_asks_for_snapshots_until_a_later_one_is_saved() {
+        let mut growth = allowed(900);
+        growth.on_submitted();
+        growth.is_damaged = true;
+        growth.on_saved(900);
+        assert!(growth.is_snapshot_due());
+        growth.on_submitted();
+        growth.on_refused();
+        assert!(growth.is_snapshot_due());
+        growth.on_submitted();
+        growth.on_saved(900);
+        assert!(!growth.is_snapshot_due());
     }
 
     #[test]

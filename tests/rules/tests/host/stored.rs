@@ -132,3 +132,20 @@ fn a_follower_below_the_floor_gets_the_stored_snapshot_however_old_and_then_entr
     catch_up(&mut leader, sent, end);
     assert_eq!(snapshots(&leader), 1);
 }
+
+#[test]
+fn a_follower_gets_a_new_snapshot_if_the_storage_stops_reading_entries_during_its_transfer() {
+    let mut leader = far_ahead();
+    leader.node.storage_mut().is_asking = true;
+    leader.poll();
+    let end = snapshot_end(&leader);
+    leader.node.storage_mut().floor = Some(at(2, end));
+    drop_beyond(&mut leader, end + 40).unwrap();
+    let (number, _) = reject(&mut leader, at(2, 8)).chunks_to(THREE).next().unwrap();
+    leader.node.storage_mut().floor = None;
+    leader.poll();
+    leader.hears(THREE, matched(2, number, end));
+    let sent = leader.poll();
+    let (_, chunk) = sent.chunks_to(THREE).next().unwrap();
+    assert!(chunk.name.last.index.0 > end + 40);
+}
