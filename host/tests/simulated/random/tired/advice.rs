@@ -129,7 +129,9 @@ impl Site {
         for machine in &self.machines {
             let _was_full = fs::remove_file(machine.path("full"));
         }
-        for _round in 0..5 {
+        let mut shares = 0;
+        // Two rounds may go to sharing a key.
+        for _round in 0..5 + 2 {
             (0..3).for_each(|at| self.boot(at));
             thread::sleep(Duration::from_secs(4));
             let health = self.machines.each_ref().map(|it| it.run(&["health"], "").output);
@@ -140,7 +142,11 @@ impl Site {
             health.iter().for_each(|text| self.check_advice(text));
             match self.writable_leaders().into_iter().max_by_key(|at| self.commit(*at)) {
                 Some(leader) => self.join_all(leader),
-                None if health.concat().contains("sends with another key") => self.share_key(),
+                // That fails if the other key's machines have no data. The operator then reads on.
+                None if health.concat().contains("sends with another key") && shares < 2 => {
+                    shares += 1;
+                    self.share_key();
+                }
                 None => self.start_again(&health.concat()),
             }
         }
