@@ -304,7 +304,6 @@ impl<F: Files> Disk<F> {
     /// Returns the reason that entries could not be read for a follower, once. The node carries on: the
     /// follower gets a snapshot, and a new one replaces the damaged segment.
     pub fn take_damage(&mut self) -> Option<DiskError> {
-        self.growth.is_damaged |= self.entries.damage.is_some();
         self.entries.damage.take()
     }
 
@@ -361,7 +360,7 @@ impl<F: Files> Storage for Disk<F> {
 
     fn report_followers(&mut self, held: Index, is_sending: bool) {
         self.growth.is_sent = is_sending;
-        self.growth.is_damaged |= self.entries.damage.is_some();
+        self.growth.is_damaged |= std::mem::take(&mut self.entries.has_found_damage);
         self.entries.release(held);
         self.shared.release(held);
     }

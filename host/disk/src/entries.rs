@@ -30,6 +30,8 @@ pub(crate) struct EntryReader<F> {
     thread: Option<(Sender<Span>, Receiver<Outcome>)>,
     /// A failed read that has not been reported yet.
     pub(crate) damage: Option<DiskError>,
+    /// Whether a read has failed since the disk last looked, whether or not anybody takes the report.
+    pub(crate) has_found_damage: bool,
 }
 
 type Outcome = (Span, io::Result<Loaded>);
@@ -45,7 +47,16 @@ struct Loaded {
 impl<F: Files> EntryReader<F> {
     pub(crate) fn new(files: F, catalog: SharedCatalog, mode: Mode) -> Self {
         let (loaded, asked) = (VecDeque::new(), Vec::new());
-        Self { files, catalog, mode, loaded, asked, thread: None, damage: None }
+        Self {
+            files,
+            catalog,
+            mode,
+            loaded,
+            asked,
+            thread: None,
+            damage: None,
+            has_found_damage: false,
+        }
     }
 
     pub(crate) fn floor(&self) -> EntryId {
@@ -150,6 +161,7 @@ impl<F: Files> EntryReader<F> {
                 catalog.forget_upto(span.last);
                 let path = self.files.path(&segment_name(span.records.segment));
                 self.damage = Some(DiskError::io(path, "read", error));
+                self.has_found_damage = true;
             }
         }
     }

@@ -198,12 +198,14 @@ fn a_damaged_record_raises_the_floor_and_causes_a_snapshot() {
     rig.files.files.replace(&first, bytes);
     assert!(!rig.disk.wants_snapshot());
     assert_eq!(read(&mut rig, 1), StoredEntries::Gone);
-    assert!(rig.disk.take_damage().unwrap().to_string().contains("corrupt"));
+    rig.disk.report_followers(Index::ZERO, false);
     let after = floor(&rig);
     assert!(after > 1 && matches!(read(&mut rig, after), StoredEntries::Found { .. }));
     assert!(rig.disk.wants_snapshot());
     rig.save(20_000);
+    rig.disk.report_followers(Index::ZERO, false);
     assert!(!rig.disk.wants_snapshot());
+    assert!(rig.disk.take_damage().unwrap().to_string().contains("corrupt"));
 }
 
 #[test]
