@@ -9,4 +9,5 @@ pub mod socket;
 pub mod steps;
 pub mod system;
 pub mod timer;
-pub mod unsent;
+pub mod turns;
+mod unsent;

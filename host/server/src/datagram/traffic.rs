@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use coracle::Ticks;
 use serde::{Deserialize, Serialize};
 
 /// Counters that one thread increments and others read.
@@ -20,6 +21,8 @@ struct Shared {
     waits: AtomicU64,
     calls: AtomicU64,
     syncs: AtomicU64,
+    longest_turn: AtomicU64,
+    longest_turn_cpu: AtomicU64,
 }
 
 /// A snapshot of the counters.
@@ -41,6 +44,12 @@ pub struct Counted {
     pub calls: u64,
     /// The number of syncs of files and directories.
     pub syncs: u64,
+    /// The loop's longest turn of the last one to two minutes, in microseconds. It is not a counter.
+    #[serde(default)]
+    pub longest_turn_micros: u64,
+    /// The most processor time that one of those turns took, to within 5 ms.
+    #[serde(default)]
+    pub longest_turn_cpu_micros: u64,
 }
 
 impl Traffic {
@@ -71,14 +80,25 @@ impl Traffic {
         self.shared.syncs.fetch_add(1, Ordering::Relaxed);
     }
 
+    pub(crate) fn set_longest_turn(&self, elapsed: Ticks, processor: Ticks) {
+        self.shared.longest_turn.store(elapsed.0, Ordering::Relaxed);
+        self.shared.longest_turn_cpu.store(processor.0, Ordering::Relaxed);
+    }
+
     /// Reads the counters.
     pub fn counted(&self) -> Counted {
-        let Shared { sent, sent_bytes, received, received_bytes, waits, calls, syncs } =
-            &*self.shared;
-        let [sent, sent_bytes, received, received_bytes, waits, calls, syncs] =
-            [sent, sent_bytes, received, received_bytes, waits, calls, syncs]
-                .map(|counter| counter.load(Ordering::Relaxed));
-        Counted { sent, sent_bytes, received, received_bytes, waits, calls, syncs }
+        let (shared, read) = (&*self.shared, |counter: &AtomicU64| counter.load(Ordering::Relaxed));
+        Counted {
+            sent: read(&shared.sent),
+            sent_bytes: read(&shared.sent_bytes),
+            received: read(&shared.received),
+            received_bytes: read(&shared.received_bytes),
+            waits: read(&shared.waits),
+            calls: read(&shared.calls),
+            syncs: read(&shared.syncs),
+            longest_turn_micros: read(&shared.longest_turn),
+            longest_turn_cpu_micros: read(&shared.longest_turn_cpu),
+        }
     }
 }
 
@@ -93,6 +113,7 @@ impl Counted {
             waits: self.waits - earlier.waits,
             calls: self.calls - earlier.calls,
             syncs: self.syncs - earlier.syncs,
+            ..*self
         }
     }
 
@@ -106,8 +127,17 @@ impl Counted {
             waits: self.waits + other.waits,
             calls: self.calls + other.calls,
             syncs: self.syncs + other.syncs,
+            longest_turn_micros: larger(self.longest_turn_micros, other.longest_turn_micros),
+            longest_turn_cpu_micros: larger(
+                self.longest_turn_cpu_micros,
+                other.longest_turn_cpu_micros,
+            ),
         }
     }
+}
+
+const fn larger(one: u64, other: u64) -> u64 {
+    if one > other { one } else { other }
 }
 
 /// Only one thread increments these, so no atomic addition is needed.

@@ -18,6 +18,7 @@ use crate::environment::Outbox;
 use crate::shell::clock::Clock;
 use crate::shell::socket::{Socket, enlarge_buffers};
 use crate::shell::timer::Timer;
+use crate::shell::turns::Turns;
 use crate::shell::unsent::Unsent;
 
 /// A node's event sources. A tick is a microsecond since the loop was created.
@@ -34,6 +35,7 @@ pub struct EventLoop {
     /// Injects faults between the loop and its socket.
     pub filter: Option<Box<dyn Filter>>,
     pub traffic: Traffic,
+    pub turns: Turns,
 }
 
 impl EventLoop {
@@ -49,8 +51,20 @@ impl EventLoop {
         let events = Events::with_capacity(SOURCES);
         let (clock, readable, filter) = (Clock::start(), true, None);
         let traffic = Traffic::default();
-        let unsent = Unsent::default();
-        Ok(Self { poll, events, socket, unsent, timer, waker, clock, readable, filter, traffic })
+        let (unsent, turns) = (Unsent::default(), Turns::default());
+        Ok(Self {
+            poll,
+            events,
+            socket,
+            unsent,
+            timer,
+            waker,
+            clock,
+            readable,
+            filter,
+            traffic,
+            turns,
+        })
     }
 
     /// Returns a waker that interrupts a wait from another thread.
@@ -116,6 +130,7 @@ impl EventLoop {
         let held = self.filter.as_ref().and_then(|filter| filter.deadline());
         let deadline = deadline.into_iter().chain(held).min();
         let now = self.now();
+        self.turns.end(now, &self.traffic);
         self.unsent.update(now);
         let mut timeout = self.readable.then_some(Duration::ZERO);
         match deadline {

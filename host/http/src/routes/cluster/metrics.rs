@@ -199,6 +199,11 @@ fn write_traffic(page: &mut Page, counted: &Counted) {
     ] {
         page.counter(&format!("coracle_{name}_total"), help, count);
     }
+    let help =
+        "The longest that the node was busy without a break, in the last one to two minutes.";
+    page.gauge("coracle_longest_turn_seconds", help, Seconds(counted.longest_turn_micros));
+    let help = "The most processor time that the node used without a break, in that period.";
+    page.gauge("coracle_longest_turn_cpu_seconds", help, Seconds(counted.longest_turn_cpu_micros));
 }
 
 const ROLES: [RoleName; 5] = [
