@@ -11,7 +11,7 @@ use log::{info, warn};
 use tokio::time::sleep;
 use tonic::Code;
 
-use crate::error::{Error, Result};
+use crate::error::{self, Error, Result};
 use crate::member::EtcdApi;
 use crate::messages::{Alarm, AlarmRequest, AlarmResponse, HealthRequest, HealthResponse};
 
@@ -57,7 +57,8 @@ impl EtcdApi {
 
     async fn check(&self, check: Check) -> Result<()> {
         match check {
-            Check::Local => self.look(|_| ()).await.map(drop),
+            // A look would wait while a snapshot is restored.
+            Check::Local => self.handle.begin_status().await.map(drop).map_err(|_| error::STOPPED),
             Check::Linearizable => self.read(|_| ()).await.map(drop),
             Check::Space => match self.look(|node| percent_full(node.machine())).await?.0 {
                 percent @ FULL_PERCENT.. => Err(Error::exhausted(&lack_of_space(percent))),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coracle_machines::store::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Response};
 use coracle_store::Store;
-use coracle_store::mvcc::{Archive, Command, Past, Receipt, Step, View};
+use coracle_store::mvcc::{Archive, Command, Outcome, Past, Receipt, Step};
 
 use crate::error::{self, Result};
 use crate::member::{EtcdApi, random};
@@ -13,13 +13,24 @@ use crate::messages::{
     PutResponse, RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
     TxnResponse,
 };
+use crate::range::are_large;
 use crate::transaction::{Program, respond};
 
 impl EtcdApi {
     pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
         request.check()?;
-        let (view, header) = self.view_for(&request).await?;
-        Ok(request.answer(&view, &header))
+        let (view, header) = match request.past() {
+            None => self.read(Store::view).await?,
+            Some(revision) => {
+                let (archive, header) = self.read(Store::archive).await?;
+                if !archive.is_recent(revision + 1) {
+                    return self.distant_range(request, revision, archive, header).await;
+                }
+                (archive.past(&request.range(), revision)?.view(), header)
+            }
+        };
+        let is_long = !request.range_end.is_empty() && are_large(&[request.range()], &view);
+        self.scan(is_long, move || request.answer(&view, &header)).await.ok_or(error::STOPPED)
     }
 
     pub async fn put(&self, request: PutRequest) -> Result<PutResponse> {
@@ -46,18 +57,31 @@ impl EtcdApi {
         let program = Program::compile(&request)?;
         let mut past = Vec::new();
         for range in &program.past {
-            past.push((*range, self.view_for(range).await?.0));
+            past.push(self.range((*range).clone()).await?);
         }
-        let (receipt, header) = if program.writes() {
-            self.run_with_receipt(program.steps).await?
+        let (receipt, view, header) = if program.writes() {
+            let (receipt, header) = self.run_with_receipt(program.steps).await?;
+            (receipt, None, header)
         } else {
             let (view, header) = self.read(Store::view).await?;
-            (Arc::new(view.run(&program.steps).into()), header)
+            (Receipt::default(), Some(view), header)
         };
-        // A member that received a snapshot instead of the entry does not know the outcomes.
-        let response =
-            receipt.get().and_then(|it| respond(&request, &mut it.iter(), &past, &header));
-        response.ok_or(error::TIMED_OUT)
+        let read = receipt.get().into_iter().flatten().find_map(|outcome| match outcome {
+            Outcome::Read(view) => Some(view),
+            _ => None,
+        });
+        let is_long = view.as_ref().or(read).is_some_and(|view| are_large(&program.ranges, view));
+        let answer = move || {
+            let mut answers = Vec::new();
+            if view.is_some() || !past.is_empty() {
+                let program = Program::compile(&request).ok()?;
+                view.inspect(|view| _ = receipt.set(view.run(&program.steps)));
+                answers.extend(program.past.into_iter().zip(past));
+            }
+            // A member that received a snapshot instead of the entry does not know the outcomes.
+            respond(&request, &mut receipt.get()?.iter(), &mut answers, &header)
+        };
+        self.scan(is_long, answer).await.flatten().ok_or(error::TIMED_OUT)
     }
 
     pub async fn compact(&self, request: CompactionRequest) -> Result<HeaderResponse> {
@@ -66,13 +90,20 @@ impl EtcdApi {
         Ok(HeaderResponse { header: Some(header) })
     }
 
-    async fn view_for(&self, request: &RangeRequest) -> Result<(View, ResponseHeader)> {
-        let Some(revision) = request.past() else { return self.read(Store::view).await };
-        let (archive, header) = self.read(Store::archive).await?;
-        let range = request.range();
-        let undo = move |archive: &Archive| archive.past(&range, revision).map(Past::view);
-        let (view, header) = self.search(archive, header, revision + 1, undo).await?;
-        Ok((view?, header))
+    /// Answers within the search, because the earlier state may copy much of the store.
+    async fn distant_range(
+        &self,
+        request: RangeRequest,
+        revision: u64,
+        archive: Archive,
+        header: ResponseHeader,
+    ) -> Result<RangeResponse> {
+        let answer = move |archive: &Archive| {
+            let view = archive.past(&request.range(), revision).map(Past::view);
+            view.map(|view| request.answer(&view, &ResponseHeader::default()))
+        };
+        let (answer, header) = self.search(archive, header, revision + 1, answer).await?;
+        Ok(RangeResponse { header: Some(header), ..answer? })
     }
 
     async fn alone(&self, operation: RequestOp) -> Result<ResponseOp> {

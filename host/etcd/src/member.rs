@@ -28,6 +28,8 @@ pub struct EtcdApi {
     pub feeds: Feeds,
     /// Admits one long search at a time. `None` in simulations, which must replay exactly.
     pub search_turn: Option<Arc<Semaphore>>,
+    /// Likewise for two scans of large ranges.
+    pub scan_turns: Option<Arc<Semaphore>>,
 }
 
 impl EtcdApi {
@@ -36,7 +38,8 @@ impl EtcdApi {
         handle.watch(move |view| drop(views.send_replace(Some(view.clone()))));
         let is_leaderless = watch::Sender::new(false);
         let (feeds, search_turn) = (Feeds::new(handle.clone()), Some(Arc::new(Semaphore::new(1))));
-        Self { handle, options, view, is_leaderless, feeds, search_turn }
+        let scan_turns = Some(Arc::new(Semaphore::new(2)));
+        Self { handle, options, view, is_leaderless, feeds, search_turn, scan_turns }
     }
 
     /// Keeps `is_leaderless` current until the member stops.

@@ -15,6 +15,11 @@ pub fn key_range(key: &[u8], end: &[u8]) -> KeyRange {
     }
 }
 
+/// Whether these ranges have so many keys that scanning them would hold up other requests.
+pub fn are_large(ranges: &[KeyRange], view: &View) -> bool {
+    ranges.iter().flat_map(|range| view.items(range)).nth(FEW_KEYS).is_some()
+}
+
 impl RangeRequest {
     pub fn check(&self) -> Result<()> {
         if self.key.is_empty() {
@@ -85,4 +90,5 @@ pub fn positive(number: i64) -> Option<u64> {
     u64::try_from(number).ok().filter(|number| *number > 0)
 }
 
+const FEW_KEYS: usize = 1000;
 const DESCEND: i32 = 2;

@@ -1,4 +1,4 @@
-//! Searches the history without holding up the thread that serves all requests.
+//! Searches the history and large ranges without holding up the thread that serves all requests.
 
 use coracle_store::mvcc::Archive;
 use tokio::task::{JoinSet, spawn_blocking};
@@ -9,6 +9,21 @@ use crate::member::EtcdApi;
 use crate::messages::ResponseHeader;
 
 impl EtcdApi {
+    /// Computes an answer. If that `is_long`, it waits for its turn on another thread.
+    pub async fn scan<T: Send + 'static>(
+        &self,
+        is_long: bool,
+        scan: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let Some(turns) = self.scan_turns.clone().filter(|_| is_long) else { return Some(scan()) };
+        let permit = turns.acquire_owned().await.ok()?;
+        let run = move || {
+            let _permit = permit;
+            scan()
+        };
+        spawn_blocking(run).await.ok()
+    }
+
     /// Runs a search that starts at the revision `from`. A long one waits for its turn on another
     /// thread, and then uses a newer archive and header.
     pub async fn search<T: Send + 'static>(

@@ -3,14 +3,12 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use coracle_store::mvcc::{
-    self, KeyRange, MAX_KEY_BYTES, MAX_VALUE_BYTES, Outcome, Step, Target, View,
-};
+use coracle_store::mvcc::{self, KeyRange, MAX_KEY_BYTES, MAX_VALUE_BYTES, Outcome, Step, Target};
 
 use crate::error::{self, Error, Result};
 use crate::messages::{
     Compare, DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, PutResponse,
-    RangeRequest, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
+    RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
 use crate::range::key_range;
 
@@ -20,6 +18,8 @@ pub struct Program<'a> {
     pub steps: Vec<Step<'a>>,
     /// The ranges at earlier revisions. These cannot change, so they are read beforehand.
     pub past: Vec<&'a RangeRequest>,
+    /// What it compares or reads, apart from single keys.
+    pub ranges: Vec<KeyRange>,
 }
 
 /// What a part of a transaction may write.
@@ -51,6 +51,8 @@ impl<'a> Program<'a> {
         let longest = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
         let most = most.checked_sub(longest).ok_or(error::TOO_MANY_OPERATIONS)?;
         let compares = txn.compare.iter().map(compare).collect::<Result<_>>()?;
+        let ranged = txn.compare.iter().filter(|it| !it.range_end.is_empty());
+        self.ranges.extend(ranged.map(|it| key_range(&it.key, &it.range_end)));
         // Both jumps are filled in once the lengths of the branches are known.
         let test = self.steps.len();
         self.steps.push(Step::Skip(0));
@@ -70,6 +72,7 @@ impl<'a> Program<'a> {
             match operation(request).ok_or(error::NO_SUCH_KEY)? {
                 Operation::Range(range) => {
                     range.check()?;
+                    self.ranges.extend((!range.range_end.is_empty()).then(|| range.range()));
                     self.past.extend(range.past().map(|_| range));
                     self.steps.push(Step::Read);
                 }
@@ -135,12 +138,12 @@ impl DeleteRangeRequest {
     }
 }
 
-/// Builds the response. `past` has the views for [`Program::past`]. `None` if the outcomes are those
+/// Builds the response. `past` has the answers to [`Program::past`]. `None` if the outcomes are those
 /// of another transaction.
 pub fn respond(
     txn: &TxnRequest,
     outcomes: &mut std::slice::Iter<'_, Outcome>,
-    past: &[(&RangeRequest, View)],
+    past: &mut [(&RangeRequest, RangeResponse)],
     header: &ResponseHeader,
 ) -> Option<TxnResponse> {
     let Outcome::Tested(succeeded) = *outcomes.next()? else { return None };
@@ -153,9 +156,11 @@ pub fn respond(
             }
             Operation::Range(range) => {
                 let Outcome::Read(now) = outcomes.next()? else { return None };
-                let earlier = past.iter().find(|(other, _)| std::ptr::eq(*other, range));
-                response.response_range =
-                    Some(range.answer(earlier.map_or(now, |it| &it.1), header));
+                let earlier = past.iter_mut().find(|(other, _)| std::ptr::eq(*other, range));
+                response.response_range = Some(match earlier {
+                    Some((_, answer)) => RangeResponse { header: own, ..std::mem::take(answer) },
+                    None => range.answer(now, header),
+                });
             }
             Operation::Put(put) => {
                 let Outcome::Put(before) = outcomes.next()? else { return None };
