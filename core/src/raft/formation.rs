@@ -462,8 +462,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// restart nothing is known to be committed, so the log must be as short as such a node's.
     pub(super) fn is_forming(&self) -> bool {
         let last = self.log.last();
+        // A later term erases the vote.
+        let has_formed = self.hard.vote == Some(self.member())
+            || self.configuration.index == Index(1) && self.coordinates(self.everybody());
         self.commit == Index::ZERO
-            && self.hard.vote == Some(self.member())
+            && has_formed
             && (!self.standing.is_restarted() || last.index.0 <= last.term.0)
     }
 

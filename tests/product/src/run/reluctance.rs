@@ -62,13 +62,17 @@ impl Run {
             self.voters().into_iter().filter(|it| !failed.contains(it)).collect();
         let mut client = self.client_of(&healthy);
         client.session().limit(self.plan.bound() / 2);
-        let Err(error) = client.change(&Change::new().delete("absent")) else { return };
+        let probe = client.change(&Change::new().delete("absent"));
         if self.awaited_reluctant() != Some(id) {
             return;
         }
+        // A leader with a full disk may still take a command as small as that one.
         let is_stuck = |leader| self.warns(leader, &["disk_hangs", "disk_slow", "disk_full"]);
-        if !error.to_string().contains("never-lead") && !self.sim.leader().is_some_and(is_stuck) {
-            self.sim.fail(format!("only node {id} could lead, but the error is: {error}"));
+        if !self.sim.leader().is_some_and(is_stuck) {
+            let Err(error) = probe else { return };
+            if !error.to_string().contains("never-lead") {
+                self.sim.fail(format!("only node {id} could lead, but the error is: {error}"));
+            }
         }
         self.sim.say(format_args!("the operator lets node {id} lead"));
         if self.plan.spec.has_disk {

@@ -1,7 +1,7 @@
 //! Liveness in the calm: commands commit although a leader's disk hangs, and a recruit is promoted
 //! under steady load.
 
-use coracle::{Address, Change, Index, Member, Part};
+use coracle::{Address, Change, Index, Member, MemberId, Part};
 
 use super::{Event, Run};
 use crate::excuses;
@@ -42,10 +42,12 @@ impl Run {
         let peers = self.hosts.iter().filter_map(|host| host.peer.as_ref());
         let Some(newest) = peers.max_by_key(|peer| peer.raft().commit()) else { return true };
         let hard = |disk: &crate::disk::Shared| disk.0.borrow().durable().hard;
-        let lives = self.disks.iter().filter_map(hard).map(|hard| hard.incarnation);
-        let lives: Vec<_> = lives.collect();
+        // Nodes with the same random numbers have the same incarnations.
+        let life = |(id, disk)| Some(MemberId { id, incarnation: hard(disk)?.incarnation });
+        let lives: Vec<_> =
+            self.plan.ids.iter().copied().zip(&self.disks).filter_map(life).collect();
         let members = &newest.raft().configuration().members;
-        members.iter().all(|it| lives.contains(&it.member.incarnation))
+        members.iter().all(|it| lives.contains(&it.member))
     }
 
     /// Marks a node's disk as full or not.
