@@ -141,7 +141,8 @@ pub struct Options {
     pub timing: Timing,
     /// The largest datagram that this node receives or sends, in bytes.
     pub datagram: u16,
-    /// The maximum bytes of unacknowledged entries per follower. Must not be zero.
+    /// The maximum bytes of unacknowledged entries per follower. Must not be zero. With `alloc`, a follower
+    /// that catches up from the storage may have eight times as many.
     pub window_bytes: usize,
     /// The maximum number of snapshot chunks sent per heartbeat, to all followers together. Must
     /// not be zero.

@@ -23,6 +23,8 @@ mod narrow;
 mod path;
 mod progress;
 mod propose;
+#[cfg(feature = "alloc")]
+mod widening;
 mod witness;
 mod write_delay;
 

@@ -376,7 +376,7 @@ pub struct Limits {
     pub log_entries: Gauge,
     /// The bytes of the log that are not known to be committed.
     pub uncommitted_bytes: u32,
-    /// The maximum unacknowledged bytes of entries or snapshot per follower. Compare it with
+    /// The maximum unacknowledged bytes per follower, apart from catching up. Compare it with
     /// [`ProgressStatus::in_flight_bytes`].
     pub window_bytes: u32,
     /// The members in the configuration.
@@ -462,7 +462,8 @@ pub struct ProgressStatus {
     pub next: Index,
     /// The number of unacknowledged entries, or of chunks during a snapshot transfer.
     pub in_flight: u32,
-    /// Their total size; at most one datagram above [`Limits::window_bytes`].
+    /// Their total size; at most one datagram above [`Limits::window_bytes`], or eight times that while the
+    /// follower catches up from a server's storage.
     pub in_flight_bytes: u32,
     /// The smoothed round trip, if one was measured.
     pub round_trip: Option<Ticks>,

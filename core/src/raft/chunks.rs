@@ -5,6 +5,8 @@
 //! repaired selectively. `pace` limits the chunks in flight; after a timeout the limit is one.
 
 use super::pace::Pace;
+#[cfg(feature = "alloc")]
+use super::widening::Widening;
 use crate::snapshot::SnapshotName;
 use crate::types::Ticks;
 
@@ -34,6 +36,11 @@ pub(crate) struct ChunkProgress {
     window: u32,
     /// Congestion control.
     pace: Pace,
+    #[cfg(feature = "alloc")]
+    widening: Widening,
+    /// Whether the follower drops the chunks that reach it, because its storage is behind.
+    #[cfg(feature = "alloc")]
+    is_follower_busy: bool,
     /// When the follower last accepted a chunk, or was sent one while none was in flight. During a
     /// back-off, when that ends.
     pub(crate) news_at: Ticks,
@@ -58,6 +65,10 @@ impl ChunkProgress {
             answered: 0,
             window: 1,
             pace: Pace::new(),
+            #[cfg(feature = "alloc")]
+            widening: Widening::NONE,
+            #[cfg(feature = "alloc")]
+            is_follower_busy: false,
             news_at: now,
             back_off: 0,
         })
@@ -104,8 +115,51 @@ impl ChunkProgress {
             return None;
         }
         let repeated = (self.again..self.again_end).find(|chunk| self.lacks(*chunk));
-        let is_new = self.next < self.count && self.next - self.from < self.window;
+        let window = self.window.saturating_add(self.extra().into());
+        let is_new = self.next < self.count && self.next - self.from < window;
         repeated.or_else(|| is_new.then_some(self.next))
+    }
+
+    /// The chunks that may be in flight beyond the follower's bitmap.
+    #[inline]
+    const fn extra(&self) -> u16 {
+        #[cfg(feature = "alloc")]
+        return self.widening.extra();
+        #[cfg(not(feature = "alloc"))]
+        0
+    }
+
+    /// Adjusts that number to a reply, before [`on_reply`](Self::on_reply) handles it. A configured window
+    /// of `bytes` is widened only if it fills the bitmap.
+    #[cfg(feature = "alloc")]
+    pub(crate) fn widen(&mut self, upto: u32, bytes: usize, now: Ticks) {
+        let most = bytes.saturating_mul(WIDEST) / usize::from(self.chunk_bytes.max(1));
+        let most = u16::try_from(most).unwrap_or(u16::MAX).min(MOST_IN_FLIGHT);
+        if self.window(bytes) == CHUNK_WINDOW && upto > self.from {
+            self.widening.on_answer(upto, upto - self.from, most.saturating_sub(BITMAP), now);
+        }
+    }
+
+    /// Whether a reply without news is no sign of congestion, so that the timer alone keeps probing: the
+    /// follower has dropped the probe in datagram `probe`, or has not seen it yet.
+    #[cfg(feature = "alloc")]
+    pub(crate) fn is_busy(&mut self, upto: u32, taken: u64, echo: u64, probe: u64) -> bool {
+        let is_same = (upto, taken) == (self.from, self.taken);
+        let is_stuck = is_same && self.pace.is_probing() && !self.is_whole();
+        self.is_follower_busy = is_stuck && (self.is_follower_busy || echo == probe);
+        // Waiting for the probe's own reply delays a repair, which pays only in a long transfer.
+        self.is_follower_busy || is_stuck && echo < probe && self.from >= CHUNK_WINDOW
+    }
+
+    /// After a loss, goes back to the end of the bitmap: the follower drops all chunks beyond it.
+    #[inline]
+    fn narrow(&mut self) {
+        #[cfg(feature = "alloc")]
+        {
+            self.pace.cap(BITMAP.saturating_add(self.extra()));
+            self.widening.reset();
+            self.next = self.next.min(self.from.saturating_add(CHUNK_WINDOW));
+        }
     }
 
     #[inline(never)]
@@ -123,6 +177,8 @@ impl ChunkProgress {
         if (self.again..self.again_end).contains(&chunk) {
             self.again = behind;
         }
+        #[cfg(feature = "alloc")]
+        self.widening.on_sent(chunk, now);
         self.next = self.next.max(behind);
     }
 
@@ -150,7 +206,8 @@ impl ChunkProgress {
         let is_probing = self.pace.is_probing();
         self.window = window;
         let is_news = upto != self.from || taken != self.taken;
-        self.pace.on_answer(held(upto, taken).saturating_sub(held(self.from, self.taken)));
+        let acknowledged = held(upto, taken).saturating_sub(held(self.from, self.taken));
+        self.pace.on_answer(acknowledged, BITMAP.saturating_add(self.extra()));
         if echo <= self.repeated_at && upto >= self.again_end {
             // The gaps closed before any retransmission arrived.
             self.pace.on_reordered();
@@ -159,6 +216,10 @@ impl ChunkProgress {
             self.pace.forget();
         }
         // A follower that has lost its chunks starts over.
+        #[cfg(feature = "alloc")]
+        if upto < self.from {
+            self.widening.start_over();
+        }
         self.next = if upto < self.from { upto } else { self.next.max(upto) };
         (self.from, self.taken) = (upto, taken);
         (self.again, self.again_end) = (self.again.max(upto), self.again_end.min(self.next));
@@ -168,6 +229,7 @@ impl ChunkProgress {
         let lost_end = if is_probing { self.next } else { upto.saturating_add(top) };
         let is_lost = is_probing || top > REORDERED;
         if is_lost && echo > self.repeated_at && lost_end > upto {
+            self.narrow();
             (self.again, self.again_end) = (upto, lost_end.min(self.next));
             self.repeated_at = sent;
             if !is_probing {
@@ -204,6 +266,7 @@ impl ChunkProgress {
     pub(crate) fn fingerprint_words(&self) -> impl Iterator<Item = u64> {
         let Self { name, from, taken, next, again, again_end, window, pace, .. } = *self;
         let newest = self.answered.max(self.repeated_at);
+        let window = window.saturating_add(self.extra().into());
         let numbers = [from, next, again, again_end, window, self.back_off.into()].map(u64::from);
         [name.last.index.0, taken, newest]
             .into_iter()
@@ -220,7 +283,36 @@ fn held(upto: u32, taken: u64) -> u32 {
 
 /// The number of chunks that one reply covers.
 pub(crate) const CHUNK_WINDOW: u32 = u64::BITS;
+const BITMAP: u16 = 64;
+
+/// The limits of a widened window: as a multiple of the configured one, and in chunks.
+#[cfg(feature = "alloc")]
+const WIDEST: usize = 8;
+#[cfg(feature = "alloc")]
+const MOST_IN_FLIGHT: u16 = 4096;
 
 /// Reordering threshold: a missing chunk counts as lost once the acknowledged ones reach further
 /// than this past it.
 const REORDERED: u32 = 3;
+
+#[cfg(all(test, feature = "alloc"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_follower_is_busy_from_a_probe_that_it_drops_until_it_takes_a_chunk() {
+        let name = SnapshotName { length: 100_000, ..SnapshotName::default() };
+        let mut chunks = ChunkProgress::new(name, 1000, Ticks(0)).unwrap();
+        chunks.on_sent(0, Ticks(0));
+        assert!(chunks.on_reply(1, 70, 0, 1, 64));
+        chunks.on_sent(70, Ticks(0));
+        assert!(!chunks.is_busy(70, 0, 2, 2), "only the timer makes it a probe");
+        // A heartbeat goes first, as datagram 3.
+        chunks.start_over(2);
+        chunks.on_sent(70, Ticks(0));
+        assert!(!chunks.clone().is_busy(70, 0, 5, 4), "a later one may pass where chunks are lost");
+        assert!([(3, 4), (4, 4), (5, 0)].iter().all(|it| chunks.is_busy(70, 0, it.0, it.1)));
+        assert_eq!(chunks.due(), None);
+        assert!(!chunks.is_busy(71, 0, 6, 6));
+    }
+}

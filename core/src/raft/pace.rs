@@ -15,7 +15,7 @@ pub(crate) struct Pace {
     /// The chunks acknowledged since the window last grew. Used only after a loss.
     taken: u16,
     /// The window before the last loss, and whether slow start had ended by then.
-    before: Option<(u8, bool)>,
+    before: Option<(u16, bool)>,
     /// Whether slow start has ended.
     has_lost: bool,
     /// Whether only one chunk may be in flight, at the start or after a timeout.
@@ -52,8 +52,8 @@ impl Pace {
         (self.in_flight, self.is_probing, self.before) = (0, true, None);
     }
 
-    /// Handles a reply that acknowledges `chunks` new chunks.
-    pub(crate) fn on_answer(&mut self, chunks: u32) {
+    /// Handles a reply that acknowledges `chunks` new chunks. The window grows up to `limit`.
+    pub(crate) fn on_answer(&mut self, chunks: u32, limit: u16) {
         let chunks = u16::try_from(chunks).unwrap_or(u16::MAX);
         if self.is_probing {
             (self.in_flight, self.is_probing) = (0, false);
@@ -64,21 +64,26 @@ impl Pace {
         }
         self.in_flight = self.in_flight.saturating_sub(chunks);
         if !self.has_lost {
-            self.most = self.most.saturating_add(chunks).min(LIMIT);
+            self.most = self.most.saturating_add(chunks).min(limit.max(self.most));
             return;
         }
         self.taken = self.taken.saturating_add(chunks);
         if self.taken >= self.most {
             self.taken = 0;
-            self.most = self.most.saturating_add(1).min(LIMIT);
+            self.most = self.most.saturating_add(1).min(limit.max(self.most));
         }
+    }
+
+    /// Reduces the window to the part of it that was in use.
+    #[cfg(feature = "alloc")]
+    pub(crate) fn cap(&mut self, limit: u16) {
+        self.most = self.most.min(limit);
     }
 
     /// Handles the loss of `chunks` chunks. The first may be resent immediately.
     pub(crate) fn on_lost(&mut self, chunks: u32) {
         let chunks = u16::try_from(chunks).unwrap_or(u16::MAX);
-        self.before = u8::try_from(self.most).ok().map(|most| (most, self.has_lost));
-        self.before = self.before.filter(|_| chunks > 0);
+        self.before = (chunks > 0).then_some((self.most, self.has_lost));
         (self.has_lost, self.taken) = (true, 0);
         self.most = (self.most / 2).max(1);
         self.in_flight = self.in_flight.saturating_sub(chunks).min(self.most - 1);
@@ -87,7 +92,7 @@ impl Pace {
     /// Undoes the last loss, because its chunks have arrived after all.
     pub(crate) fn on_reordered(&mut self) {
         if let Some((most, has_lost)) = self.before.take() {
-            (self.most, self.has_lost) = (self.most.max(most.into()), has_lost);
+            (self.most, self.has_lost) = (self.most.max(most), has_lost);
         }
     }
 
@@ -99,14 +104,10 @@ impl Pace {
     /// The state to include in a fingerprint.
     pub(crate) fn fingerprint_words(&self) -> [u64; 6] {
         let Self { most, in_flight, taken, before, has_lost, is_probing } = *self;
-        let before =
-            before.map_or(0, |(most, has_lost)| u16::from(most) << 1 | u16::from(has_lost));
+        let before = before.map_or(0, |(most, has_lost)| most << 1 | u16::from(has_lost));
         [most, in_flight, taken, before, has_lost.into(), is_probing.into()].map(u64::from)
     }
 }
 
 /// The initial window, once the first chunk is acknowledged (RFC 6928).
 const FIRST: u16 = 10;
-
-/// The largest window: the number of chunks that one reply covers.
-const LIMIT: u16 = 64;

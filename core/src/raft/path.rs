@@ -96,6 +96,14 @@ impl Path {
         }
     }
 
+    /// Like [`on_answer`](Self::on_answer), if a large datagram is in doubt.
+    #[inline]
+    pub(crate) fn on_chunk_reply(&mut self, echo: u64, is_lacking: bool) {
+        if self.in_doubt != 0 {
+            self.on_answer(echo, is_lacking);
+        }
+    }
+
     /// Handles a timeout. The retransmission may be smaller, so its reply says nothing about the
     /// large datagram.
     pub(crate) fn on_silence(&mut self) {

@@ -13,6 +13,7 @@ use super::progress::Probe;
 use super::role::Role;
 use crate::log::Memory;
 use crate::message::{Chunk, ChunkOutcome, ChunkReply};
+use crate::options::Timing;
 use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::count;
@@ -239,11 +240,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Handles a chunk reply of the current term.
     pub(super) fn on_chunk_reply(&mut self, peer: usize, reply: &ChunkReply) {
-        let base = self.log.base().index;
+        let (base, quota) = (self.log.base().index, self.expected_chunks());
         let (now, window) = (self.now, self.options.window_bytes);
-        let quota = self.expected_chunks();
         let (heartbeat, limits) = (self.options.timing.heartbeat, self.retransmission());
-        let longest_pause = self.options.timing.election_max.times(LONGEST_BACK_OFF);
         let (Role::Leader(leader), Some(link)) = (&mut self.role, self.links.get(peer)) else {
             return self.count_stale();
         };
@@ -282,20 +281,25 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             // Chunks that were still in flight must not end a back-off.
             ChunkOutcome::Taken { .. } if now < chunks.news_at => {}
             ChunkOutcome::Taken { upto, taken } => {
+                #[cfg(feature = "alloc")]
+                if chunks.is_busy(upto, taken, reply.echo, progress.path.in_doubt) {
+                    progress.path.on_chunk_reply(reply.echo, true);
+                    return self.confirm_read(peer, reply.echo);
+                }
+                #[cfg(feature = "alloc")]
+                chunks.widen(upto, window, now);
                 let window = chunks.window(window);
                 let (is_first, from) = (!chunks.has_begun(), chunks.from);
                 let is_news = chunks.on_reply(reply.echo, upto, taken, link.number, window);
                 // A disk that has damaged one snapshot may damage every one.
                 if chunks.from < from {
-                    pause = heartbeat.times(chunks.back_off().into()).min(longest_pause);
+                    pause = back_off(chunks, &self.options.timing);
                 }
                 if is_news {
                     chunks.news_at = now.plus(pause);
                 }
                 // Heartbeats get this reply too, even while chunks are being lost.
-                if progress.path.in_doubt != 0 {
-                    progress.path.on_answer(reply.echo, !is_news);
-                }
+                progress.path.on_chunk_reply(reply.echo, !is_news);
                 let begun = (is_first && is_news).then_some(*chunks);
                 // The timer keeps running until the follower reports the snapshot as installed.
                 if chunks.is_idle() {
@@ -315,9 +319,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             ChunkOutcome::TooLarge => {
                 let beats = u64::from(chunks.next).saturating_mul(PAUSE) / quota.max(1);
                 chunks.start_over(link.number);
-                if progress.path.in_doubt != 0 {
-                    progress.path.on_answer(reply.echo, false);
-                }
+                progress.path.on_chunk_reply(reply.echo, false);
                 progress.timer.back_off();
                 pause = Ticks(heartbeat.0.saturating_mul(beats.max(1)));
                 count(&mut self.counters.snapshots_unwanted);
@@ -356,6 +358,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             self.chunks.remove(peer);
         }
     }
+}
+
+/// The pause before a snapshot that the follower has discarded is sent again.
+fn back_off(chunks: &mut ChunkProgress, timing: &Timing) -> Ticks {
+    let longest = timing.election_max.times(LONGEST_BACK_OFF);
+    timing.heartbeat.times(chunks.back_off().into()).min(longest)
 }
 
 /// The pause after a follower refuses a snapshot, as a multiple of the time that the wasted chunks

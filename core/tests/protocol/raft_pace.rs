@@ -25,7 +25,7 @@ fn burst(pace: &mut Pace) -> u32 {
 fn bursts(pace: &mut Pace, rounds: usize) -> Vec<u32> {
     let round = |_| {
         let sent = burst(pace);
-        (0..sent).for_each(|_| pace.on_answer(1));
+        (0..sent).for_each(|_| pace.on_answer(1, 64));
         sent
     };
     (0..rounds).map(round).collect()
@@ -41,7 +41,7 @@ fn after_a_loss_half_as_many_leave_and_one_more_in_each_round_trip() {
     let mut pace = Pace::new();
     bursts(&mut pace, 3);
     assert_eq!(burst(&mut pace), 44);
-    (0..40).for_each(|_| pace.on_answer(1));
+    (0..40).for_each(|_| pace.on_answer(1, 64));
     // By then the window could be 64.
     pace.on_lost(4);
     assert_eq!(bursts(&mut pace, 4), [32, 33, 34, 35]);
@@ -74,10 +74,10 @@ fn after_a_silence_one_chunk_is_tried_whose_answer_may_be_that_of_a_heartbeat() 
     assert!(pace.is_probing());
     assert_eq!(burst(&mut pace), 1);
     let mut heartbeat = pace;
-    pace.on_answer(1);
+    pace.on_answer(1, 64);
     assert!(!pace.is_probing());
     assert_eq!(burst(&mut pace), 45, "nothing was lost");
-    heartbeat.on_answer(0);
+    heartbeat.on_answer(0, 64);
     assert_eq!(burst(&mut heartbeat), 22, "the chunk was");
 }
 
@@ -91,7 +91,7 @@ fn what_is_known_of_the_pace_is_in_its_words() {
         match dice >> 33 & 15 {
             0 => pace.on_silence(),
             1 => pace.on_lost(2),
-            it @ 2..8 => pace.on_answer(u32::try_from(it).unwrap() - 2),
+            it @ 2..8 => pace.on_answer(u32::try_from(it).unwrap() - 2, 64),
             _ => pace.on_sent(),
         }
         let text = format!("{pace:?}");
@@ -107,4 +107,15 @@ fn chunks_that_were_only_reordered_do_not_shrink_the_window() {
     pace.on_lost(1);
     pace.on_reordered();
     assert_eq!(bursts(&mut pace, 1), [64]);
+}
+
+#[cfg(feature = "alloc")]
+#[test]
+fn a_wider_limit_is_used_and_a_loss_halves_only_what_was_in_use() {
+    let mut pace = Pace::new();
+    (0..500).for_each(|_| pace.on_answer(1, 400));
+    assert_eq!(burst(&mut pace), 400);
+    pace.cap(100);
+    pace.on_lost(400);
+    assert_eq!(burst(&mut pace), 50);
 }

@@ -134,7 +134,7 @@ fn a_path_that_has_become_wider_is_used_whole_after_the_next_trial() {
 fn only_an_answer_to_what_came_later_proves_a_loss() {
     let mut path = Path::new();
     path.on_large(10, 1200, true);
-    path.on_answer(9, true);
+    path.on_chunk_reply(9, true);
     assert!(!path.is_suspected() && path.in_doubt == 10);
     path.on_answer(10, true);
     assert!(!path.is_suspected() && path.in_doubt == 0, "it has arrived, whatever else is lacking");

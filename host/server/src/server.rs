@@ -236,7 +236,8 @@ impl<M: ThreadMachine> Server<M> {
         self
     }
 
-    /// Sets how many bytes of entries may be in flight to one follower.
+    /// Sets how many bytes of entries may be in flight to one follower, and eight times as many while it
+    /// catches up from the disk.
     pub const fn window(mut self, bytes: usize) -> Self {
         self.settings.window_bytes = bytes;
         self
