@@ -355,6 +355,8 @@ pub use self::{
 #[doc(hidden)] // For `coracle-server` and the program.
 pub mod internal {
     pub use crate::configuration::encode_configuration;
+    #[cfg(feature = "alloc")]
+    pub use crate::machine::Restorer;
     pub use crate::node::CommandContent;
     pub use crate::raft::Membership;
     #[cfg(feature = "alloc")]

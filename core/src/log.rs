@@ -178,7 +178,7 @@ impl<M: Memory> Log<M> {
     }
 
     /// Looks up a retained entry.
-    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
     pub(crate) fn entry(&self, index: Index) -> Option<Entry<'_>> {
         let bytes = self.memory.bytes().get(self.offset(index)?..)?;
         Some(entry::read(bytes)?.at(index))

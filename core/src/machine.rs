@@ -57,6 +57,20 @@ pub trait StateMachine {
     /// the initial one.
     fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot>;
 
+    /// Like [`restore`](Self::restore), but empties the state and returns the reading of its `bytes`, for
+    /// another thread. The node then neither applies to the machine, nor queries or saves it, until it
+    /// has called [`finish_restore`](Self::finish_restore). With `None` it calls `restore`.
+    #[cfg(feature = "alloc")]
+    #[doc(hidden)] // For coracle-store.
+    fn begin_restore(&mut self, _bytes: u64) -> Option<Restorer> {
+        None
+    }
+
+    /// Takes the state that the [`Restorer`] has read.
+    #[cfg(feature = "alloc")]
+    #[doc(hidden)] // For coracle-store.
+    fn finish_restore(&mut self) {}
+
     // The remaining methods are for machines with levels or timers. The defaults cost nothing.
 
     /// The machine's [`Era`], in which the node tracks time and level.
@@ -160,6 +174,11 @@ pub trait StateMachine {
         None
     }
 }
+
+/// Reads a state machine's part of a snapshot, on any thread.
+#[cfg(feature = "alloc")]
+pub type Restorer =
+    alloc::boxed::Box<dyn FnOnce(&mut dyn Source) -> Result<(), BadSnapshot> + Send>;
 
 /// The capacity of a state machine that lives in fixed arrays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

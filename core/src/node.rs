@@ -377,7 +377,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 
     /// Confirms that a submitted write is durable; see [`Raft::durable`].
     pub fn durable(&mut self, receipt: Receipt) {
+        #[cfg(feature = "alloc")]
+        let was_restoring = self.raft.is_restoring();
         self.raft.durable(receipt);
+        #[cfg(feature = "alloc")]
+        if was_restoring && !self.raft.is_restoring() {
+            self.machine.finish_restore();
+        }
     }
 
     /// Handles a datagram from a member or a client at `from`.
@@ -618,7 +624,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         status.health = Some(Health {
             is_durable: self.storage.is_durable(),
             is_full: self.raft.is_medium_full() && self.storage.is_out_of_space()
-                || self.raft.lacks_snapshot(),
+                || self.raft.lacks_snapshot()
+                || self.storage.refuses_snapshot(),
             unwritten_for: self.storage.unwritten_for(),
             leaderless_for: self.raft.leaderless_for(),
             full_for: self.storage.full_for(),

@@ -84,8 +84,9 @@ pub trait Storage {
 
     /// Tells a storage with a [floor](Self::floor) that every member has the entries up to `held`. It
     /// should keep the later ones while it has space, even if its snapshot covers them. While the node
-    /// `is_sending` that snapshot, it should [want](Self::wants_snapshot) a new one as late as it can.
-    fn report_followers(&mut self, _held: Index, _is_sending: bool) {}
+    /// `is_busy` sending that snapshot or catching up, it should [want](Self::wants_snapshot) a new one as
+    /// late as it can.
+    fn report_followers(&mut self, _held: Index, _is_busy: bool) {}
 
     /// Makes a write durable, or submits it.
     ///
@@ -143,6 +144,39 @@ pub trait Storage {
         offset: u64,
         bytes: &[u8],
     ) -> Result<Staging, Self::Error>;
+
+    /// Whether a leader's snapshot has just found [no room](Staging::NoRoom). Used only for the status.
+    fn refuses_snapshot(&self) -> bool {
+        false
+    }
+
+    /// Whether [`stage`](Self::stage) can take a piece now. If not, the piece counts as lost, which slows
+    /// the leader down to the speed of the storage.
+    fn can_stage(&self) -> bool {
+        true
+    }
+
+    /// The checksum of the whole staged snapshot, if the storage has computed it while the pieces arrived.
+    /// Otherwise the node reads them back.
+    fn staged_checksum(&self) -> Option<u32> {
+        None
+    }
+
+    /// Offers to restore the state machine, whose data begins at `offset` of the staged snapshot, as the
+    /// first step of the [`install`](Self::install) that follows. Returns whether the storage has called
+    /// `begin`, and got a restorer.
+    ///
+    /// That install must fail if the restorer does. It and all writes behind it must be
+    /// [submitted](Persisted::Submitted), since only a receipt ends the restore.
+    #[cfg(feature = "alloc")]
+    #[doc(hidden)] // For coracle-disk.
+    fn defer_restore(
+        &mut self,
+        _offset: u64,
+        _begin: &mut dyn FnMut() -> Option<crate::machine::Restorer>,
+    ) -> bool {
+        false
+    }
 
     /// Replaces the current snapshot and **all** entries, including unfinished writes, with the
     /// staged snapshot. The hard state stays.

@@ -49,7 +49,7 @@ use crate::settings::{key, memory};
 use crate::system::lines::{Line, in_utf8, read_line};
 #[cfg(target_os = "linux")]
 use crate::system::notify::Notifier;
-use crate::system::{signals, threads};
+use crate::system::{heap, signals, threads};
 use crate::text::commands::{self, Encoded, decode, refusal, value};
 use crate::text::print::complain;
 use console::{Outcome, Request};
@@ -81,7 +81,10 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
     let memory = memory::available();
     let history_bytes = arguments.limits.history_bytes;
     let store = move |init: &BigInt| {
-        machine(init, capacity).with_memory(memory.unwrap_or(0)).with_history_bytes(history_bytes)
+        machine(init, capacity)
+            .with_memory(memory.unwrap_or(0))
+            .with_history_bytes(history_bytes)
+            .restoring_in_background(4 << 20, heap::keep_trimmed)
     };
     let server = || {
         let again = init.clone();

@@ -1,6 +1,7 @@
 //! The operating system, and its files, signals, ports and service manager.
 
 pub mod files;
+pub mod heap;
 pub mod lines;
 #[cfg(any(target_env = "musl", all(test, target_os = "linux")))]
 pub mod musl;

@@ -62,8 +62,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     pub(super) fn compact_long_log(&mut self) -> Result<(), <P::Storage as Storage>::Error> {
         #[cfg(feature = "alloc")]
         {
-            self.storage
-                .report_followers(self.raft.compactable(), self.raft.is_transfer_advancing());
+            // A snapshot keeps the values that are replaced while it is written, and a follower that
+            // catches up replaces them fast. Until it hears a leader, it cannot know whether it is behind.
+            let may_be_behind = self.raft.is_far_behind() || self.raft.leader().is_none();
+            let is_busy = self.raft.is_transfer_advancing() || may_be_behind;
+            self.storage.report_followers(self.raft.compactable(), is_busy);
             self.raft.set_floor(self.storage.floor());
         }
         if self.raft.is_log_crowded() {

@@ -72,6 +72,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 let place = [entry.term.0, entry.index.0];
                 return self.write_payload(asker, APPLIED, &place, response, buffer);
             }
+            // The read was confirmed just before a leader's snapshot emptied the machine.
+            Work::Ready(_) if self.raft.is_restoring() => Answer::Busy,
             Work::Ready(query) => {
                 let place = [self.raft.applied().0];
                 let answer = self.machine.query(query);

@@ -6,6 +6,8 @@ use rand_core::Rng;
 use super::{Node, NodeError, Platform, ResponseOf, Sessions, state};
 use crate::configuration::MembersBuffer;
 use crate::log::Memory;
+#[cfg(feature = "alloc")]
+use crate::machine::StateMachine;
 use crate::machine::{BadSnapshot, Full, Sink, Source};
 use crate::raft::{Install, Piece, SendChunk, Submitted};
 use crate::seal::{CRC, Seal};
@@ -57,6 +59,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// # Errors
     /// [`Full`] if the sink is full, or nothing has been applied yet.
     pub fn snapshot<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
+        if self.raft.is_restoring() {
+            return Err(Full);
+        }
         self.raft.write_snapshot_head(sink)?;
         state::write(&self.sessions, &self.machine, sink)
     }
@@ -178,6 +183,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 
     /// Stages a piece of a leader's snapshot.
     pub(super) fn on_piece(&mut self, piece: &Piece<'_>) {
+        if !self.storage.can_stage() {
+            return self.raft.on_piece_dropped();
+        }
         match self.storage.stage(piece.name, piece.offset, piece.bytes) {
             Ok(Staging::Kept) => {
                 if self.raft.on_piece(piece, true) {
@@ -243,7 +251,7 @@ where
 /// Verifies the staged snapshot, and replaces the sessions, state and log with it. Returns its last
 /// entry, or `None` if it was damaged.
 // Out of line, this would make `poll` keep every output on the stack.
-#[cfg_attr(target_pointer_width = "64", inline)]
+#[cfg_attr(target_pointer_width = "64", inline(always))]
 #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
 pub(super) fn install<P: Platform, const MEMBERS: usize, const SESSIONS: usize>(
     install: Install<'_, P::Memory, P::Random, P::Seal, MEMBERS>,
@@ -263,29 +271,50 @@ pub(super) fn install<P: Platform, const MEMBERS: usize, const SESSIONS: usize>(
             return Ok(None);
         }
     };
-    let restored = state::read(&mut reading, sessions, machine);
+    let restored = restore_staged::<P, SESSIONS>(&mut reading, sessions, machine);
     if let Some(error) = reading.error.take() {
         return Err(NodeError::Storage(error));
     }
-    if restored.is_err() || reading.offset != name.length {
-        return Err(NodeError::Snapshot);
-    }
+    let Ok(is_deferred) = restored else { return Err(NodeError::Snapshot) };
     let configuration = head.configuration.index;
     let mut space = MembersBuffer::<MEMBERS>::new();
     let members = space.write(&head.configuration.members).ok_or(NodeError::Snapshot)?;
     let snapshot = Snapshot { applied: name.last, base: name.last, configuration, members };
     match storage.install(&snapshot, install.receipt()).map_err(NodeError::Storage)? {
         Persisted::Done => install.done(head),
-        Persisted::Submitted => {
-            let _receipt = install.submit(head);
-        }
+        Persisted::Submitted => install.submit_with(head, is_deferred),
     }
     Ok(Some(name.last))
+}
+
+/// Reads the rest of the staged snapshot. Returns whether the storage restores the state machine instead.
+#[cfg_attr(feature = "alloc", inline(never))]
+#[cfg_attr(not(feature = "alloc"), inline(always))]
+fn restore_staged<P: Platform, const SESSIONS: usize>(
+    reading: &mut Reading<'_, P::Storage>,
+    sessions: &mut Sessions<ResponseOf<P>, SESSIONS>,
+    machine: &mut P::Machine,
+) -> Result<bool, BadSnapshot> {
+    #[cfg(feature = "alloc")]
+    {
+        state::read_before_machine(reading, sessions, machine)?;
+        let bytes = reading.name.length.saturating_sub(reading.offset);
+        if reading.storage.defer_restore(reading.offset, &mut || machine.begin_restore(bytes)) {
+            return Ok(true);
+        }
+        machine.restore(reading)?;
+    }
+    #[cfg(not(feature = "alloc"))]
+    state::read(reading, sessions, machine)?;
+    if reading.offset == reading.name.length { Ok(false) } else { Err(BadSnapshot) }
 }
 
 /// Whether the staged bytes match the checksum in their name.
 #[inline(never)]
 fn is_intact<S: Storage>(storage: &mut S, name: SnapshotName) -> Result<bool, S::Error> {
+    if let Some(checksum) = storage.staged_checksum() {
+        return Ok(checksum == name.checksum);
+    }
     let mut digest = CRC.digest();
     let mut offset = 0;
     let mut buffer = [0; READ_BYTES];

@@ -48,6 +48,20 @@ pub(super) fn read<K: Source, F: StateMachine, const SESSIONS: usize>(
 where
     F::Response: Clone + Serialize + DeserializeOwned,
 {
+    read_before_machine(source, sessions, machine)?;
+    machine.restore(source)
+}
+
+/// Replaces the sessions, time and level. The state machine's data follows.
+#[inline(always)]
+pub(super) fn read_before_machine<K: Source, F: StateMachine, const SESSIONS: usize>(
+    source: &mut K,
+    sessions: &mut Sessions<F::Response, SESSIONS>,
+    machine: &mut F,
+) -> Result<(), BadSnapshot>
+where
+    F::Response: Clone + Serialize + DeserializeOwned,
+{
     let mut version = byte(source)?;
     #[cfg(feature = "alloc")]
     {
@@ -73,8 +87,7 @@ where
     if version != PLAIN {
         return Err(BadSnapshot);
     }
-    sessions.restore(source)?;
-    machine.restore(source)
+    sessions.restore(source)
 }
 
 fn byte<K: Source>(source: &mut K) -> Result<u8, BadSnapshot> {

@@ -62,6 +62,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         if self.is_dead || self.failure.is_some() {
             return Err(FoundAloneError::Failed);
         }
+        if self.raft.is_restoring() {
+            return Err(FoundAloneError::TooEarly);
+        }
         if !self.can_decode_log() {
             return Err(FoundAloneError::Undecodable);
         }

@@ -282,10 +282,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Whether a follower is receiving a snapshot, or has not reached its leader's commit index since
+    /// Whether a follower is receiving or restoring a snapshot, or has not reached its leader's commit index since
     /// it started. The usual lag under load does not count.
-    fn is_far_behind(&self) -> bool {
-        self.is_receiving_snapshot() || self.standing.is_catching_up(self.commit)
+    pub(crate) fn is_far_behind(&self) -> bool {
+        self.is_receiving_snapshot()
+            || self.is_restoring()
+            || self.standing.is_catching_up(self.commit)
     }
 
     /// Whether this node holds data that a client may have seen: a command, or state built from

@@ -217,6 +217,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         has_head && !had_head
     }
 
+    /// Reports that the storage was too busy for a piece. The reply tells the leader that it has arrived.
+    pub(crate) fn on_piece_dropped(&mut self) {
+        if let Some(Incoming { peer, echo, .. }) = self.incoming {
+            self.owe_chunk_reply(peer, echo);
+        }
+    }
+
     /// Reports that [`Head::read`] failed on the staged bytes, because the snapshot has too many
     /// members or a newer format.
     ///

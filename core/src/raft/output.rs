@@ -109,7 +109,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     ///
     /// The order is: datagrams that acknowledge nothing, writes, datagrams that waited for those
     /// writes, commands, reads, snapshots.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
+    #[cfg_attr(not(target_pointer_width = "64"), inline)]
     pub fn poll(&mut self) -> Option<Output<'_, M, R, S, N>> {
         Some(match self.next()? {
             Next::Send(peer) => Output::Transmit(Transmit { raft: self, peer, is_reply: false }),
@@ -147,7 +148,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         matches!(self.next(), Some(Next::Persist))
     }
 
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
+    #[cfg_attr(not(target_pointer_width = "64"), inline)]
     fn next(&self) -> Option<Next> {
         match self.fault {
             Fault::None => {}
@@ -166,6 +168,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && let Some(peer) = self.ready_reply()
         {
             return Some(Next::Reply(peer));
+        }
+        if self.is_restoring() {
+            return None;
         }
         if self.applied < self.commit {
             return Some(Next::Apply);
@@ -250,7 +255,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Transmit<'_, M, R, S, N> {
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Persist<'_, M, R, S, N> {
     /// The data to write.
-    #[inline]
+    // Out of line, this would make the caller keep every output on the stack.
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
+    #[cfg_attr(not(target_pointer_width = "64"), inline)]
     #[must_use]
     pub fn write(&self) -> Write<'_> {
         self.raft.pending_write()
@@ -262,6 +269,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Persist<'_, M, R, S, N> {
     }
 
     /// Reports that the write is durable.
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
     pub fn done(self) {
         self.raft.all_durable();
     }
@@ -293,6 +301,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Install<'_, M, R, S, N> {
 
     /// Reports that the snapshot has durably replaced the old snapshot and all entries, and that
     /// the state has been restored from it. `head` is the snapshot's head.
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
     pub fn done(self, head: Head<N>) {
         self.raft.on_installed(head, Persisted::Done);
     }
@@ -305,6 +314,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Install<'_, M, R, S, N> {
         let receipt = self.receipt();
         self.raft.on_installed(head, Persisted::Submitted);
         receipt
+    }
+
+    /// Like [`submit`](Self::submit). If `is_restoring`, the state is ready only once the snapshot is durable.
+    #[inline]
+    pub(crate) fn submit_with(self, head: Head<N>, is_restoring: bool) {
+        self.raft.on_installed(head, Persisted::Submitted);
+        if is_restoring {
+            #[cfg(feature = "alloc")]
+            self.raft.durability.await_restore();
+        }
     }
 
     /// Reports that the staged bytes fail the name's checksum, or that the head is unreadable.
@@ -381,6 +400,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Apply<'_, M, R, S, N> {
     }
 
     /// The entry, which is a command.
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
     #[must_use]
     pub fn entry(&self) -> Option<Entry<'_>> {
         self.raft.log.entry(self.raft.applied.next())

@@ -27,6 +27,9 @@ pub(crate) struct Durability {
     truncations: u32,
     /// A snapshot that has replaced all entries in memory, and is still being written.
     installing: Option<Installing>,
+    /// Whether the storage also restores the state machine from it, which is empty meanwhile.
+    #[cfg(feature = "alloc")]
+    is_restoring: bool,
 }
 
 /// A leader's snapshot that the storage has not confirmed yet.
@@ -85,6 +88,12 @@ impl Durability {
         let held = self.durable_last().min(commit);
         self.replaced(last);
         self.installing = Some(Installing { truncation: self.truncations, held });
+    }
+
+    /// Records that the state machine is empty until that snapshot is durable.
+    #[cfg(feature = "alloc")]
+    pub(crate) const fn await_restore(&mut self) {
+        self.is_restoring = true;
     }
 
     /// The last entry that is certainly durable. Only entries up to here may be acknowledged or
@@ -169,6 +178,10 @@ impl Durability {
             && behind <= self.truncations.wrapping_sub(truncation)
         {
             self.installing = None;
+            #[cfg(feature = "alloc")]
+            {
+                self.is_restoring = false;
+            }
         }
         let is_current = behind == 0;
         if is_current {
@@ -194,6 +207,18 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     pub(super) fn store_commit(&mut self) {
         self.hard.commit = self.commit.min(self.durability.durable_last());
         self.durability.resubmit_hard();
+    }
+
+    /// Whether another thread restores the state machine from a leader's snapshot. Commands and reads
+    /// wait for it. The node cannot lead meanwhile, because its own vote is written after that snapshot.
+    #[doc(hidden)] // For coracle-server.
+    #[inline]
+    #[must_use]
+    pub const fn is_restoring(&self) -> bool {
+        #[cfg(feature = "alloc")]
+        return self.durability.is_restoring;
+        #[cfg(not(feature = "alloc"))]
+        false
     }
 
     /// Reports that the write with this receipt is durable.
@@ -229,7 +254,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Records that everything pending is durable.
-    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn all_durable(&mut self) {
         self.durability.all_durable(self.log.last().index);
@@ -255,7 +280,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.check_invariants();
     }
 
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
+    #[cfg_attr(not(target_pointer_width = "64"), inline)]
     pub(super) fn pending_write(&self) -> Write<'_> {
         let first = self.durability.submitted.next();
         Write {

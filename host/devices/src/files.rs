@@ -33,6 +33,8 @@ struct World {
     /// The number of changes and syncs requested.
     steps: u64,
     syncs: u64,
+    /// The bytes that were read, or made durable by a sync.
+    moved: u64,
     dies_at: Option<u64>,
     fails_at: Option<(u64, ErrorKind)>,
     is_dead: bool,
@@ -102,6 +104,11 @@ impl Fake {
     /// How many of the steps were syncs.
     pub fn syncs(&self) -> u64 {
         self.world().syncs
+    }
+
+    /// The bytes that were read, or made durable by a sync.
+    pub fn moved(&self) -> u64 {
+        self.world().moved
     }
 
     /// The step during which the power fails.
@@ -261,12 +268,14 @@ impl Contents {
         (offset + length).saturating_sub(self.now.len()) + filled * PAGE
     }
 
-    /// All dirty pages are on the disk.
-    fn sync(&mut self) {
+    /// All dirty pages are on the disk. Returns the bytes that were written to them.
+    fn sync(&mut self) -> u64 {
+        let mut written = 0;
         for write in std::mem::take(&mut self.pending) {
             match write {
                 Write::Length(length) => set_length(&mut self.durable, length),
                 Write::Bytes(offset, bytes) => {
+                    written += bytes.len() as u64;
                     let from = offset / PAGE * PAGE;
                     let upto = (offset + bytes.len()).next_multiple_of(PAGE).min(self.now.len());
                     put(&mut self.durable, from, self.now.get(from..upto).unwrap_or_default());
@@ -274,6 +283,7 @@ impl Contents {
             }
         }
         set_length(&mut self.durable, self.now.len());
+        written
     }
 
     /// Any part may be on the disk, but the system treats all of it as clean.
@@ -421,7 +431,8 @@ impl File for FakeFile {
     }
 
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
-        let world = self.world.world();
+        let mut world = self.world.world();
+        world.moved += into.len() as u64;
         let offset = usize::try_from(offset).unwrap();
         let contents = &world.contents[self.place];
         if contents.bad.range(pages(offset, into.len())).next().is_some() {
@@ -464,7 +475,7 @@ impl File for FakeFile {
 
     fn sync(&self) -> io::Result<()> {
         let place = self.place;
-        let synced = self.world.sync(|world| world.contents[place].sync());
+        let synced = self.world.sync(|world| world.moved += world.contents[place].sync());
         let mut world = self.world.world();
         if synced.is_err() && !world.is_dead {
             let mut chance = Xoshiro256PlusPlus::seed_from_u64(world.steps);

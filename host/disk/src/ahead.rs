@@ -34,9 +34,9 @@ struct Reader {
 
 impl<T: File> ReadAhead<T> {
     /// Wraps a file whose contents have these checksums.
-    pub(crate) fn new((file, sums): (T, Sums), mode: Mode) -> Self {
+    pub(crate) fn new((file, sums): (impl Into<Arc<T>>, Sums), mode: Mode) -> Self {
         let (blocks, asked) = (VecDeque::new(), Vec::new());
-        Self { file: Arc::new(file), sums: Arc::new(sums), blocks, asked, reader: None, mode }
+        Self { file: file.into(), sums: Arc::new(sums), blocks, asked, reader: None, mode }
     }
 
     /// Returns the file, which may be slow to close.
@@ -164,7 +164,7 @@ impl Reader {
     }
 }
 
-fn read_block(file: &impl File, sums: &Sums, number: u64) -> io::Result<Vec<u8>> {
+pub(crate) fn read_block(file: &impl File, sums: &Sums, number: u64) -> io::Result<Vec<u8>> {
     let start = number * BLOCK_BYTES;
     let length = sums.length().saturating_sub(start).min(BLOCK_BYTES);
     let mut bytes = vec![0; usize::try_from(length).unwrap_or_default()];

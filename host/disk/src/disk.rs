@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use coracle::internal::Restorer;
 use coracle::{
     Contents, EntryId, HardState, Index, Persisted, Place, Receipt, SaveOutcome, Saving, Snapshot,
-    SnapshotName, Source, Staging, Storage, StoredEntries, Summary, Write,
+    SnapshotName, Source, Staging, Storage, StoredEntries, Write,
 };
 
 use crate::ahead::ReadAhead;
@@ -16,7 +17,6 @@ use crate::entries::EntryReader;
 use crate::error::DiskError;
 use crate::files::Files;
 use crate::format::Identity;
-use crate::gathered::{Gathered, Removal, StagingFile};
 use crate::growth::Growth;
 use crate::medium::{Batch, Medium};
 use crate::names::{SNAPSHOT, STAGED};
@@ -24,6 +24,8 @@ use crate::options::Options;
 use crate::recovered::{Kept, Recovered};
 use crate::retention::Wishes;
 use crate::snapshot::{self, Blocks, FileSource, SnapshotMeta, SnapshotReader};
+use crate::spool::{FOREVER, Removal, StagingFile};
+use crate::staged::Staged;
 use crate::stepper::{Mode, Stepper};
 use crate::sums::Sums;
 use crate::writer::{self, Complete, Shared, Stepped};
@@ -36,11 +38,11 @@ use crate::writer::{self, Complete, Shared, Stepped};
 /// unless a write has failed or the disk is full.
 ///
 /// Two [`Storage`] methods may block on the disk: [`stage`](Storage::stage), for a snapshot's first
-/// piece, and [`read_snapshot`](Storage::read_snapshot), for the kept snapshot. If the node must
-/// not block, call [`gather`](Self::gather) and [`read_soon`](Self::read_soon) instead.
+/// piece, and [`read_snapshot`](Storage::read_snapshot), except for the first 4 MiB of a staged one. If the node must not block, call
+/// [`gather`](Self::gather) and, for the kept snapshot, [`read_soon`](Self::read_soon) instead.
 /// [`found`](Storage::found) always blocks.
 pub struct Disk<F: Files> {
-    files: F,
+    pub(crate) files: F,
     shared: Arc<Shared<F, Receipt>>,
     thread: Option<JoinHandle<()>>,
     /// Present instead of the thread.
@@ -48,10 +50,10 @@ pub struct Disk<F: Files> {
     /// The node's current snapshot.
     kept: Option<KeptSnapshot<F>>,
     /// A snapshot that is being received.
-    staged: Option<Staged<F>>,
+    incoming: Option<Incoming<F>>,
     /// An abandoned snapshot. Its file must be gone before the next one is created.
     removal: Option<Removal>,
-    entries: EntryReader<F>,
+    pub(crate) entries: EntryReader<F>,
     growth: Growth,
     was_long: bool,
 }
@@ -59,14 +61,14 @@ pub struct Disk<F: Files> {
 /// A snapshot that the node may send.
 enum KeptSnapshot<F: Files> {
     File(ReadAhead<F::File>),
-    /// A leader's snapshot that is not on disk yet.
-    Memory(Arc<Gathered>),
+    /// A leader's snapshot that is being installed.
+    Staged(Staged<F::File>),
 }
 
-struct Staged<F: Files> {
-    name: SnapshotName,
-    gathered: Gathered,
-    room: StagingFile<F>,
+struct Incoming<F: Files> {
+    staged: Staged<F::File>,
+    file: StagingFile<F>,
+    restorer: Option<(u64, Restorer)>,
 }
 
 /// The work completed since the last call to [`Disk::take_news`].
@@ -148,7 +150,7 @@ impl<F: Files> Disk<F> {
             thread: None,
             stepper: None,
             kept,
-            staged: None,
+            incoming: None,
             removal: None,
             entries,
             growth,
@@ -212,47 +214,53 @@ impl<F: Files> Disk<F> {
     }
 
     /// Like [`stage`](Storage::stage), but blocks for at most a few milliseconds, and only on the
-    /// first piece. Pieces are buffered in memory while another thread allocates the file. If the
-    /// snapshot is complete before that, it is written once there is space.
+    /// first piece. Pieces wait in memory while the disk is busy, so call it only if the disk
+    /// [can stage](Storage::can_stage) one. If the snapshot is complete before a full disk is
+    /// noticed, it is written once there is space.
     ///
     /// # Errors
-    /// If the file cannot be created.
+    /// If the file cannot be written.
     pub fn gather(
         &mut self,
         name: SnapshotName,
         offset: u64,
         bytes: &[u8],
     ) -> Result<Staging, DiskError> {
-        let is_new = self.staged.as_ref().is_none_or(|staged| staged.name != name);
-        let timeout = if is_new { MAX_WAIT } else { Duration::ZERO };
-        let staged = self.staged_as(name);
-        match staged.room.made_within(timeout) {
-            Some(Err(error)) if error.is_full() => {
-                self.staged = None;
-                Ok(Staging::NoRoom)
-            }
-            Some(Err(error)) => Err(error.clone()),
-            Some(Ok(_)) | None => {
-                staged.gathered.put(offset, bytes);
-                Ok(Staging::Kept)
-            }
-        }
+        let timeout = if self.is_staging(name) { Duration::ZERO } else { MAX_WAIT };
+        self.stage_within(timeout, name, offset, bytes)
     }
 
-    fn staged_as(&mut self, name: SnapshotName) -> &mut Staged<F> {
-        if self.staged.as_ref().is_some_and(|staged| staged.name != name) {
+    /// Whether a piece of this snapshot continues the staged one.
+    fn is_staging(&self, name: SnapshotName) -> bool {
+        self.incoming.as_ref().is_some_and(|it| it.staged.name == name && !it.staged.is_damaged())
+    }
+
+    fn stage_within(
+        &mut self,
+        timeout: Duration,
+        name: SnapshotName,
+        offset: u64,
+        bytes: &[u8],
+    ) -> Result<Staging, DiskError> {
+        if !self.is_staging(name) {
             self.discard_staged();
         }
-        self.staged.get_or_insert_with(|| Staged {
-            name,
-            gathered: Gathered::new(name.length),
-            room: StagingFile::take(
-                &self.files,
-                name.length,
-                self.removal.take(),
-                self.shared.mode,
-            ),
-        })
+        let incoming = self.incoming.get_or_insert_with(|| {
+            let (before, mode) = (self.removal.take(), self.shared.mode);
+            let file = StagingFile::create(&self.files, name.length, before, mode);
+            Incoming { staged: Staged::new(name, Arc::clone(&file.spool)), file, restorer: None }
+        });
+        match incoming.file.outcome(timeout) {
+            Ok(()) => {
+                incoming.staged.put(offset, bytes);
+                Ok(Staging::Kept)
+            }
+            Err(error) if error.is_full() => {
+                self.discard_staged();
+                Ok(Staging::NoRoom)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Lets the log on disk outgrow the one in memory, whose capacity is `log_bytes`, whenever the
@@ -294,11 +302,20 @@ impl<F: Files> Disk<F> {
     /// only while [`coracle::Raft::is_receiving_snapshot`] is false, as
     /// [`tell_node`](Self::tell_node) does.
     pub fn discard_staged(&mut self) {
-        if let Some(Staged { gathered, room, .. }) = self.staged.take() {
+        if let Some(Incoming { staged, file, .. }) = self.incoming.take() {
+            // The other thread must be the last to hold the file, which may be slow to close.
+            drop(staged);
             let shared = Arc::clone(&self.shared);
-            self.removal =
-                Some(Removal::begin(gathered, room, shared.mode, move |error| shared.fail(error)));
+            self.removal = Some(Removal::begin(file, shared.mode, move |error| shared.fail(error)));
         }
+    }
+
+    /// Whether the restore of a leader's snapshot has read more of it since the last call. Writes wait
+    /// for that restore, so this tells a busy disk from one that hangs.
+    #[doc(hidden)] // For `coracle-server`.
+    #[must_use]
+    pub fn take_restore_progress(&self) -> bool {
+        matches!(&self.kept, Some(KeptSnapshot::Staged(staged)) if staged.take_progress())
     }
 
     /// Returns the reason that entries could not be read for a follower, once. The node carries on: the
@@ -309,7 +326,7 @@ impl<F: Files> Disk<F> {
 
     /// Whether the segments still hold the log that a leader's snapshot replaces.
     const fn is_installing(&self) -> bool {
-        matches!(self.kept, Some(KeptSnapshot::Memory(_)))
+        matches!(self.kept, Some(KeptSnapshot::Staged(_)))
     }
 
     /// Reads from the kept snapshot, blocking for at most a few milliseconds. Returns false on a
@@ -320,7 +337,7 @@ impl<F: Files> Disk<F> {
     pub fn read_soon(&mut self, offset: u64, into: &mut [u8]) -> Result<bool, DiskError> {
         let read = match &mut self.kept {
             Some(KeptSnapshot::File(file)) => file.read_within(MAX_WAIT, offset, into),
-            Some(KeptSnapshot::Memory(gathered)) => gathered.read(offset, into).map(|()| true),
+            Some(KeptSnapshot::Staged(staged)) => staged.read(offset, into).map(|()| true),
             None => Err(io::ErrorKind::NotFound.into()),
         };
         read.map_err(|error| DiskError::io(self.files.path(SNAPSHOT), "read", error))
@@ -358,8 +375,8 @@ impl<F: Files> Storage for Disk<F> {
         self.entries.read(at, upto, limit, MAX_WAIT)
     }
 
-    fn report_followers(&mut self, held: Index, is_sending: bool) {
-        self.growth.is_sent = is_sending;
+    fn report_followers(&mut self, held: Index, is_busy: bool) {
+        self.growth.is_busy = is_busy;
         self.growth.is_damaged |= std::mem::take(&mut self.entries.has_found_damage);
         self.entries.release(held);
         self.shared.release(held);
@@ -389,7 +406,9 @@ impl<F: Files> Storage for Disk<F> {
         if contents(&mut blocks).is_err() {
             return Ok(Saving::Done(SaveOutcome::NoRoom));
         }
-        self.shared.save(SnapshotMeta::of(snapshot), blocks)?;
+        // A repair keeps no older entry, which might share its segment with the damage.
+        let base = if self.growth.is_damaged { snapshot.applied } else { snapshot.base };
+        self.shared.save(SnapshotMeta::of(&Snapshot { base, ..*snapshot }), blocks)?;
         self.growth.on_submitted();
         Ok(Saving::Submitted)
     }
@@ -421,12 +440,12 @@ impl<F: Files> Storage for Disk<F> {
         into: &mut [u8],
     ) -> Result<(), DiskError> {
         let missing = io::ErrorKind::NotFound;
-        let (name, read) = match (place, &mut self.kept, &self.staged) {
+        let (name, read) = match (place, &mut self.kept, &mut self.incoming) {
             (Place::Kept, Some(KeptSnapshot::File(file)), _) => (SNAPSHOT, file.read(offset, into)),
-            (Place::Kept, Some(KeptSnapshot::Memory(gathered)), _) => {
-                (SNAPSHOT, gathered.read(offset, into))
+            (Place::Kept, Some(KeptSnapshot::Staged(staged)), _) => {
+                (SNAPSHOT, staged.read(offset, into))
             }
-            (Place::Staged, _, Some(staged)) => (STAGED, staged.gathered.read(offset, into)),
+            (Place::Staged, _, Some(incoming)) => (STAGED, incoming.staged.read(offset, into)),
             (Place::Kept, None, _) => (SNAPSHOT, Err(missing.into())),
             (Place::Staged, _, None) => (STAGED, Err(missing.into())),
         };
@@ -443,8 +462,21 @@ impl<F: Files> Storage for Disk<F> {
         offset: u64,
         bytes: &[u8],
     ) -> Result<Staging, DiskError> {
-        self.staged_as(name).room.wait();
-        self.gather(name, offset, bytes)
+        self.stage_within(FOREVER, name, offset, bytes)
+    }
+
+    fn can_stage(&self) -> bool {
+        self.incoming.as_ref().is_none_or(|incoming| incoming.file.has_room())
+    }
+
+    fn staged_checksum(&self) -> Option<u32> {
+        self.incoming.as_ref()?.staged.checksum()
+    }
+
+    fn defer_restore(&mut self, offset: u64, begin: &mut dyn FnMut() -> Option<Restorer>) -> bool {
+        let Some(incoming) = &mut self.incoming else { return false };
+        incoming.restorer = begin().map(|restorer| (offset, restorer));
+        incoming.restorer.is_some()
     }
 
     fn install(
@@ -452,18 +484,17 @@ impl<F: Files> Storage for Disk<F> {
         snapshot: &Snapshot<'_>,
         receipt: Receipt,
     ) -> Result<Persisted, DiskError> {
-        let Some(Staged { name, gathered, room }) = self.staged.take() else {
+        let complete = self.incoming.take_if(|incoming| incoming.staged.is_complete());
+        let Some(Incoming { staged, file, restorer }) = complete else {
             let error = io::ErrorKind::NotFound.into();
             return Err(DiskError::io(self.files.path(STAGED), "renamed", error));
         };
-        let SnapshotName { length, checksum, .. } = name;
-        let (gathered, summary) = (Arc::new(gathered), Summary { length, checksum });
         // Close the old file first, so that its space is free when the log restarts.
-        self.replace_kept(KeptSnapshot::Memory(Arc::clone(&gathered)));
-        self.growth.on_replaced(length);
+        self.replace_kept(KeptSnapshot::Staged(staged.share()));
+        self.growth.on_replaced(staged.name.length);
         self.shared.want_long_log(self.growth.space_wanted(), self.growth.budget());
         let meta = SnapshotMeta::of(snapshot);
-        self.shared.install(Complete { gathered, room, meta, summary }, receipt)?;
+        self.shared.install(Complete { staged, file, meta, restorer }, receipt)?;
         Ok(Persisted::Submitted)
     }
 }
@@ -474,10 +505,6 @@ impl<F: Files> Drop for Disk<F> {
         if let Some(thread) = self.thread.take() {
             // A panic was already reported as a failure.
             let _ended = thread.join();
-        }
-        // Keep the directory locked until this thread exits.
-        if let Some(staged) = &mut self.staged {
-            staged.room.wait();
         }
     }
 }

@@ -10,6 +10,9 @@ use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
+
 use crate::error::DiskError;
 use crate::names::{END, LOCK, SNAPSHOT, STATE, STATE_NEW, segment_number};
 use crate::set_aside;
@@ -89,6 +92,18 @@ pub trait File: Send + Sync + 'static {
     /// # Errors
     /// If the operating system fails.
     fn set_length(&self, length: u64) -> io::Result<()>;
+
+    /// Extends an empty file to this length, and reserves the space. The default writes zeros.
+    ///
+    /// # Errors
+    /// If the operating system fails, or lacks the space.
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        let zeros = vec![0; 1 << 16];
+        (0..length).step_by(zeros.len()).try_for_each(|offset| {
+            let left = usize::try_from(length - offset).unwrap_or(usize::MAX);
+            self.write_at(offset, &zeros[..left.min(zeros.len())])
+        })
+    }
 
     /// Makes the file's contents and length durable.
     ///
@@ -348,6 +363,17 @@ impl File for fs::File {
 
     fn set_length(&self, length: u64) -> io::Result<()> {
         self.set_len(length)
+    }
+
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        loop {
+            return match fallocate(self, FallocateFlags::empty(), 0, length) {
+                Err(Errno::INTR) => continue,
+                // A later write then finds out whether there is space.
+                Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => self.set_len(length),
+                allocated => Ok(allocated?),
+            };
+        }
     }
 
     fn sync(&self) -> io::Result<()> {

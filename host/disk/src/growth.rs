@@ -7,8 +7,8 @@ pub(crate) struct Growth {
     pub(crate) memory: Option<u64>,
     /// Whether the segment being written is marked as long.
     pub(crate) is_marked: bool,
-    /// Whether a follower is receiving the snapshot.
-    pub(crate) is_sent: bool,
+    /// Whether a follower is receiving the snapshot, or this node is catching up.
+    pub(crate) is_busy: bool,
     /// Whether a segment is damaged, so that a restart might fail without a new snapshot.
     pub(crate) is_damaged: bool,
     /// Whether the snapshot being saved is to replace such a segment.
@@ -22,11 +22,11 @@ pub(crate) struct Growth {
 
 impl Growth {
     pub(crate) const fn new(snapshot: u64, (logged, entries): (u64, u64), is_marked: bool) -> Self {
-        let (is_sent, is_damaged, is_repairing, covered) = (false, false, false, (0, 0));
+        let (is_busy, is_damaged, is_repairing, covered) = (false, false, false, (0, 0));
         Self {
             memory: None,
             is_marked,
-            is_sent,
+            is_busy,
             is_damaged,
             is_repairing,
             snapshot,
@@ -89,12 +89,12 @@ impl Growth {
 
     /// A snapshot starts at two thirds of the state's size. With the entries that arrive while it
     /// is written, a restart then reads no more log than state. Small entries take longer to replay, so
-    /// their number counts too. A new snapshot cuts a transfer off, so during one only twice the bytes count.
+    /// their number counts too. A busy node waits for twice the bytes: a snapshot would cut a transfer off.
     #[inline]
     pub(crate) const fn is_snapshot_due(&self) -> bool {
-        let times = if self.is_sent { 2 } else { 1 };
+        let times = if self.is_busy { 2 } else { 1 };
         self.logged >= self.snapshot / 3 * 2 * times
-            || self.entries >= REPLAYED_ENTRIES && !self.is_sent
+            || self.entries >= REPLAYED_ENTRIES && !self.is_busy
             || self.is_damaged
     }
 }
@@ -142,11 +142,11 @@ mod tests {
             assert!(!growth.is_snapshot_due());
             growth.on_logged(1, 1);
             assert!(growth.is_snapshot_due());
-            growth.is_sent = true;
+            growth.is_busy = true;
             assert!(!growth.is_snapshot_due());
             growth.on_logged(bytes, entries);
             assert_eq!(growth.is_snapshot_due(), entries == 1);
-            growth.is_sent = false;
+            growth.is_busy = false;
             growth.on_submitted();
             growth.on_saved(900 << 20);
             assert!(!growth.is_snapshot_due());

@@ -2,8 +2,8 @@
 //!
 //! [`Disk`] implements [`coracle::Storage`] with a writer thread, so that a slow disk does not
 //! delay heartbeats. The node's own snapshots are written on a further thread, so that they do not
-//! delay acknowledgements. A leader's snapshot is buffered in memory, and written once it is
-//! complete. Below that, [`Medium`] is synchronous: data is durable when a call returns. It runs on
+//! delay acknowledgements. So is a leader's snapshot, as its pieces arrive.
+//! Below that, [`Medium`] is synchronous: data is durable when a call returns. It runs on
 //! [`Files`], which is a real [`Directory`] or a test's simulation. The module `format` defines
 //! every record.
 //!
@@ -119,7 +119,6 @@ mod entry;
 mod error;
 mod files;
 mod format;
-mod gathered;
 mod growth;
 mod later;
 mod log;
@@ -128,12 +127,15 @@ mod names;
 mod options;
 mod plan;
 mod recovered;
+mod replay;
 mod retention;
 mod saving;
 mod scan;
 mod set_aside;
 mod slots;
 mod snapshot;
+mod spool;
+mod staged;
 mod start;
 mod stepper;
 mod sums;
@@ -153,6 +155,8 @@ pub use medium::{Batch, Medium};
 pub use options::Options;
 pub use plan::Plan;
 pub use recovered::{Kept, Recovered, Summary};
+#[doc(hidden)] // For `coracle-server`.
+pub use replay::Replay;
 pub use set_aside::set_aside;
 pub use snapshot::SnapshotReader;
 pub use stepper::Stepper;

@@ -370,6 +370,11 @@ impl<F: Files> Medium<F> {
         self.restart_log_after(snapshot.base)
     }
 
+    /// The path of a file, for messages.
+    pub(crate) fn path(&self, name: &str) -> String {
+        self.files.path(name)
+    }
+
     fn plan(
         &self,
         snapshot: &Snapshot<'_>,

@@ -4,12 +4,11 @@ use std::path::Path;
 
 use coracle::rand_core::Rng;
 use coracle::{
-    Index, Memory, Node, NodeId, Options as NodeOptions, Part, Platform, Raft, RaftOf,
-    RecoverError, Seal, SetupError,
+    Memory, Node, NodeId, Options as NodeOptions, Platform, Raft, RaftOf, RecoverError, Seal,
+    SetupError,
 };
 
 use crate::disk::{Disk, News};
-use crate::entry::{fitting, walk};
 use crate::error::{DiskError, RaftError, StartError};
 use crate::files::{Directory, Files};
 use crate::format::Identity;
@@ -68,19 +67,18 @@ impl<F: Files> Disk<F> {
         let opened = Self::open(files, identity, disk_options, wake);
         let (disk, recovered) = opened.map_err(StartError::Disk)?;
         let raft: Result<RaftOf<P, MEMBERS>, _> = disk.raft(&recovered, options, others, parts);
-        let fail = |error| StartError::Raft { directory: directory.clone(), error };
-        let raft = raft.map_err(fail)?;
+        let raft = raft.map_err(|error| StartError::Raft { directory, error })?;
         let contents = recovered.snapshot.as_ref().map(|kept| disk.reader(kept)).transpose();
         let contents = contents.map_err(StartError::Disk)?;
+        let replay =
+            disk.needs_replay().then(|| disk.prepare_replay::<P, MEMBERS>(recovered, &raft));
         let mut node: Node<P, MEMBERS, SESSIONS, PENDING> = Node::new(raft, disk, machine);
         if let Some(mut contents) = contents
             && node.restore(&mut contents).is_err()
         {
             return Err(contents.into_error());
         }
-        if node.storage().needs_replay() {
-            recovered.replay(&mut node).map_err(fail)?;
-        }
+        replay.map(|replay| replay.apply(&mut node)).transpose()?;
         Ok(node)
     }
 
@@ -159,51 +157,6 @@ impl Recovered {
             Some(saved) => Raft::recover(options, others, memory, random, seal, &saved)?,
         })
     }
-
-    /// Applies the committed entries to a node that has restored the snapshot, and loads the rest.
-    /// The latest ones stay in its log, for members that lag.
-    ///
-    /// # Errors
-    /// [`RaftError`]. The node must not be used, and the directory is unchanged.
-    pub fn replay<
-        P: Platform,
-        const MEMBERS: usize,
-        const SESSIONS: usize,
-        const PENDING: usize,
-    >(
-        &self,
-        node: &mut Node<P, MEMBERS, SESSIONS, PENDING>,
-    ) -> Result<(), RaftError> {
-        let commit = self.hard.map_or(Index::ZERO, |hard| hard.commit);
-        // Half of the log is certain to fit.
-        let raft = node.raft();
-        let servers = raft
-            .configuration()
-            .members
-            .iter()
-            .filter(|it| !it.is_witness() && it.part != Part::Learner);
-        let logs = servers.map(|it| it.sizes.log).chain([raft.sizes().log]);
-        let bytes = logs.clone().map(|log| log.bytes() / 2).min().unwrap_or(0);
-        let slots = logs.map(|log| log.slots() as u64 / 2).min().unwrap_or(0);
-        let mut dropped = 0;
-        for entry in walk(&self.run, self.base.index.next()).flatten() {
-            let fits =
-                self.run.len() - dropped <= bytes && self.last.index.since(entry.id.index) < slots;
-            if fits || entry.id.index > commit {
-                break;
-            }
-            dropped += entry.bytes.len();
-        }
-        let (mut committed, later) = self.run.split_at(dropped);
-        while !committed.is_empty() {
-            // The log validates all of a run, however little of it fits.
-            let (now, rest) = committed.split_at(fitting(committed, REPLAY_BYTES).0);
-            node.replay(now)?;
-            committed = rest;
-        }
-        node.recover_entries(|_, load| load(later))?;
-        Ok(node.replay_loaded()?)
-    }
 }
 
 impl From<SetupError> for RaftError {
@@ -221,6 +174,3 @@ impl From<RecoverError> for RaftError {
         }
     }
 }
-
-/// More than the largest entry.
-const REPLAY_BYTES: usize = 128 << 10;

@@ -16,6 +16,7 @@ use coracle::Index;
 use crate::error::DiskError;
 use crate::files::{File, Files};
 use crate::medium::{Batch, Medium};
+use crate::names::STAGED;
 use crate::retention::Wishes;
 use crate::saving::PendingSave;
 use crate::snapshot::{Blocks, SnapshotMeta};
@@ -300,10 +301,12 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
             }
             Job::Install(mut complete, receipt) => {
                 let file = self.fill(&mut complete)?;
-                let Complete { gathered, meta, summary, .. } = *complete;
-                let extent = (summary.length, summary.checksum);
+                // This comes first, so that a snapshot which the machine rejects replaces nothing.
+                complete.restore(medium.path(STAGED))?;
+                let Complete { staged, meta, .. } = *complete;
+                let extent = (staged.name.length, staged.name.checksum);
                 medium.install(&file, &meta.snapshot()?, extent)?;
-                (news.durable, news.installed) = (Some(receipt), Some((file, gathered.sums())));
+                (news.durable, news.installed) = (Some(receipt), Some((file, staged.into_sums())));
             }
             Job::Sweep => self.sweep(medium)?,
             Job::Close(file) => self.free(file),
@@ -326,17 +329,17 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         }
     }
 
-    /// Writes a leader's snapshot to its file. If the disk is full, this waits for space: the node
-    /// already runs on the snapshot, but has not acknowledged it.
-    fn fill(&self, complete: &mut Complete<F>) -> Result<F::File, DiskError> {
+    /// Writes the rest of a leader's snapshot. If the disk is full, this waits for space: the node
+    /// has already given up its log for the snapshot, but has not acknowledged it.
+    fn fill(&self, complete: &mut Complete<F>) -> Result<Arc<F::File>, DiskError> {
         let can_wait = self.mode == Mode::Threaded;
         loop {
-            match complete.room.fill(&complete.gathered) {
-                Err(error) if error.is_full() && can_wait && !self.queue().is_closed => {
+            match complete.file.finish() {
+                Err((_, true)) if can_wait && !self.queue().is_closed => {
                     self.queue().is_out_of_space = true;
                     thread::sleep(RESERVE_INTERVAL);
                 }
-                filled => return filled,
+                filled => return filled.map_err(|(error, _)| error),
             }
         }
     }

@@ -221,7 +221,7 @@ impl<M: ThreadMachine> Handle<M> {
 
     /// Like [`status`](Self::status), but returns at once.
     pub fn begin_status(&self) -> Pending<Status> {
-        self.begin_look(HostNode::<M>::status)
+        self.begin_status_with(HostNode::<M>::status)
     }
 
     /// The cluster as this member sees it now.
@@ -229,7 +229,13 @@ impl<M: ThreadMachine> Handle<M> {
     /// # Errors
     /// It has ended.
     pub fn view(&self) -> Result<View, Failure> {
-        self.begin_look(|node| View::of(node)).wait()
+        self.begin_status_with(|node| View::of(node)).wait()
+    }
+
+    fn begin_status_with<T: Send + 'static>(&self, look: fn(&HostNode<M>) -> T) -> Pending<T> {
+        let (promise, pending) = self.pending(Failure::Refused);
+        self.ask(Request::Status(Box::new(move |node| promise.keep(Ok(look(node))))));
+        pending
     }
 
     /// Calls a function with the node as it is, which may lag behind the cluster. It must not block.

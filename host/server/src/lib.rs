@@ -48,6 +48,7 @@
 //! | `member ID` | everything: the protocol, the state machine, the socket |
 //! | `disk` | writes and syncs, if there is a [`data_dir`](Server::data_dir) |
 //! | `snapshot` | writes one snapshot, to the disk or into memory |
+//! | `staging`, `reading`, `closing` | write a leader's snapshot, read for a follower that lags, and free a large file |
 //! | `digest` | computes one digest of the state |
 //! | `operator` | runs one change of the leader or the members, or one [`Handle::compact`] |
 //! | `names` | resolves one name |

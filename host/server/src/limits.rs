@@ -32,3 +32,6 @@ pub const MAX_UPLOADS: usize = 1024;
 /// The bytes of long responses that all sessions together keep for retries, or twice the longest one
 /// if that is more. A retry of an older command ends with an unknown outcome.
 pub const RESPONSE_BYTES: usize = 64 << 20;
+
+/// The time in one round for each of receiving, applying and answering.
+pub(crate) const LONGEST_TURN: coracle::Ticks = coracle::Ticks(10_000);

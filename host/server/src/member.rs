@@ -1,5 +1,6 @@
 //! A member without a socket, a clock or threads.
 
+mod budget;
 mod chores;
 mod contacts;
 mod gate;
@@ -101,7 +102,11 @@ pub struct Member<M: ThreadMachine> {
     view: View,
     watchers: Vec<Watcher>,
     followers: Vec<Follower<M>>,
-    /// The state that they have seen.
+    /// Whether the last round ran out of time before the node had answered all clients.
+    has_more_answers: bool,
+    /// Requests that need the state machine, while another thread restores it.
+    postponed: Vec<Request<M>>,
+    /// The state that the followers have seen.
     followed: (Epoch, Index),
     describe: Describe,
     journal: Journal,
@@ -169,6 +174,8 @@ impl<M: ThreadMachine> Member<M> {
             view: View::of(&node),
             watchers: Vec::new(),
             followers: Vec::new(),
+            has_more_answers: false,
+            postponed: Vec::new(),
             followed: (Epoch(0), Index::ZERO),
             describe,
             journal: Journal::new(&node, describe, &settings),
@@ -258,6 +265,9 @@ impl<M: ThreadMachine> Member<M> {
         }
         if self.node.storage().is_saving_large_snapshot() {
             self.node.report_snapshot_progress();
+        }
+        if !self.postponed.is_empty() && !self.node.raft().is_restoring() {
+            std::mem::take(&mut self.postponed).into_iter().for_each(|it| self.on_request(now, it));
         }
         Ok(())
     }
@@ -415,12 +425,15 @@ impl<M: ThreadMachine> Member<M> {
         match request {
             Request::Submit(submission, done) => self.commands.add(submission, done, now),
             Request::Read(answer, limit) => self.reads.add(answer, limit, now),
+            Request::Look(_) | Request::Follow(_) if self.node.raft().is_restoring() => {
+                self.postponed.push(request);
+            }
             Request::Follow(mut follower) => {
                 if follower(&self.node) {
                     self.followers.push(follower);
                 }
             }
-            Request::Look(look) => look(&self.node),
+            Request::Look(look) | Request::Status(look) => look(&self.node),
             Request::Contact(promise) => promise.keep(Ok(Contact {
                 view: View::of(&self.node),
                 listen: self.roster.listen,
@@ -456,6 +469,7 @@ impl<M: ThreadMachine> Member<M> {
             leaving.begin(&mut self.node, self.now);
         }
         self.node.pause_applying(false);
+        self.has_more_answers = false;
         self.poll_output(out)?;
         // Other nodes wait for these datagrams, so they go before logging and chores.
         out.flush();
@@ -481,7 +495,7 @@ impl<M: ThreadMachine> Member<M> {
         if self.is_starting() {
             return Some(self.chores_due);
         }
-        if self.has_backlog() {
+        if self.has_backlog() || self.has_more_answers || self.reads.has_ready() {
             return Some(self.now);
         }
         let node = self.node.next_timeout().map(|timeout| self.now.plus(timeout));

@@ -9,7 +9,7 @@ use coracle::{
     Buffers, Client, ClientOptions, ClusterId, Node, Platform, Raft, Server, Slot, Source,
     StateMachine, Ticks,
 };
-use coracle_disk::Recovered;
+use coracle_disk::{Recovered, StartError};
 use getrandom::SysRng;
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
@@ -53,25 +53,19 @@ impl<M: StateMachine<Response: Send> + Send + 'static> ThreadMachine for M {}
 /// state machine has read all of the snapshot.
 pub fn restore_stored<M: StateMachine>(
     node: &mut HostNode<M>,
-    recovered: &Recovered,
+    recovered: Recovered,
 ) -> io::Result<bool> {
-    let is_all_read = restore_snapshot(node, recovered)?;
-    if node.storage().needs_replay() {
-        recovered
-            .replay(node)
-            .map_err(|error| io::Error::other(format!("not started: {error}")))?;
+    let mut snapshot = node.storage().stored_snapshot(&recovered)?;
+    let replay = node.storage().prepare_replay::<Host<M>, MAX_NODES>(recovered, node.raft());
+    if let Some(rejected) = snapshot.take_if(|reader| node.restore(reader).is_err()) {
+        return Err(io::Error::other(rejected.into_error()));
     }
-    Ok(is_all_read)
-}
-
-fn restore_snapshot<M: StateMachine>(
-    node: &mut HostNode<M>,
-    recovered: &Recovered,
-) -> io::Result<bool> {
-    let Some(mut reader) = node.storage().stored_snapshot(recovered)? else { return Ok(true) };
-    match node.restore(&mut reader) {
-        Ok(()) => Ok(reader.left() == Some(0)),
-        Err(_) => Err(io::Error::other(reader.into_error())),
+    match replay.map(|replay| replay.apply(node)) {
+        Some(Err(StartError::Raft { error, .. })) => {
+            Err(io::Error::other(format!("not started: {error}")))
+        }
+        Some(Err(error)) => Err(io::Error::other(error)),
+        Some(Ok(())) | None => Ok(snapshot.is_none_or(|reader| reader.left() == Some(0))),
     }
 }
 

@@ -185,7 +185,7 @@ impl Settings {
         if self.never_leads {
             node.never_lead();
         }
-        restore(&mut node, &recovered).map_err(|error| self.stop.explain(error))?;
+        restore(&mut node, recovered).map_err(|error| self.stop.explain(error))?;
         if node.storage().had_long_log() {
             node.storage_mut().allow_long_log(self.log_bytes);
         }
@@ -301,7 +301,7 @@ pub fn memory(bytes: usize, entries: usize) -> Memory {
 }
 
 /// Restores the directory's snapshot, if there is one.
-fn restore<M: StateMachine>(node: &mut HostNode<M>, recovered: &Recovered) -> io::Result<()> {
+fn restore<M: StateMachine>(node: &mut HostNode<M>, recovered: Recovered) -> io::Result<()> {
     if let Some(hard) = recovered.hard {
         info!(
             "Node {} continues from its directory, in term {} with entries up to index {}",

@@ -17,6 +17,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use coracle::internal::Restorer;
 use coracle::{
     Contents, EntryId, HardState, Index, Persisted, Place, Receipt, SaveOutcome, Saving, Sink,
     Snapshot, SnapshotName, Source, Staging, Storage, StoredEntries, Ticks, VolatileSnapshots,
@@ -89,6 +90,8 @@ pub struct Timed {
     is_missing: bool,
     /// Since when it lacks space for commands, or for a snapshot.
     full_since: Option<Ticks>,
+    /// When a leader's snapshot last found no space.
+    refused_at: Option<Ticks>,
     unsaved: Unsaved,
     overflow: Overflow,
 }
@@ -203,6 +206,7 @@ impl HostStorage {
             unwritten: Unwritten::default(),
             is_missing: false,
             full_since: None,
+            refused_at: None,
             unsaved: Unsaved::new(traffic),
         };
         Self::Disk(Box::new(timed))
@@ -326,6 +330,11 @@ impl HostStorage {
         matches!(self, Self::Disk(timed) if timed.disk.allows_long_log())
     }
 
+    /// Whether it is the directory of a server.
+    pub(crate) const fn has_directory(&self) -> bool {
+        matches!(self, Self::Disk(_))
+    }
+
     /// Whether the directory's snapshot is larger than this, and a long log is not allowed yet.
     pub(crate) const fn awaits_long_log(&self, bytes: usize) -> bool {
         let Self::Disk(timed) = self else { return false };
@@ -411,6 +420,25 @@ impl Timed {
         self.disk.room() < usize::from(DATAGRAM_BYTES) && self.disk.is_out_of_space()
     }
 
+    /// Only the leader's next attempt shows whether there is space again, and there may be none.
+    fn refuses_snapshot(&self) -> bool {
+        self.refused_at.is_some() && self.clock.since(self.refused_at) < REFUSAL_LASTS
+    }
+
+    fn stage(
+        &mut self,
+        name: SnapshotName,
+        offset: u64,
+        bytes: &[u8],
+    ) -> Result<Staging, DiskError> {
+        let staging = self.disk.gather(name, offset, bytes)?;
+        // The first pieces are taken before a slow disk has said whether the file fits.
+        if staging == Staging::NoRoom || offset >= 1 << 20 {
+            self.refused_at = (staging == Staging::NoRoom).then(|| self.clock.now());
+        }
+        Ok(staging)
+    }
+
     /// Reads from the current snapshot, waiting only briefly for the disk.
     fn read_snapshot(
         &mut self,
@@ -451,10 +479,13 @@ impl Timed {
         if news.is_installed {
             self.unsaved.on_outcome(false, self.clock);
         }
-        let is_full = self.unsaved.is_refused() || self.is_log_full();
+        let is_full = self.unsaved.is_refused() || self.is_log_full() || self.refuses_snapshot();
         self.full_since = is_full.then(|| self.full_since.unwrap_or_else(|| self.clock.now()));
         if let Some(durable) = news.durable {
             self.unwritten.on_durable(durable, self.clock);
+        }
+        if self.disk.take_restore_progress() {
+            self.unwritten.on_progress(self.clock);
         }
         self.unsaved.check_progress(self.clock);
         if news.is_installed
@@ -530,9 +561,9 @@ impl Storage for HostStorage {
         timed.disk.read_entries(at, upto, limit)
     }
 
-    fn report_followers(&mut self, held: Index, is_sending: bool) {
+    fn report_followers(&mut self, held: Index, is_busy: bool) {
         let Self::Disk(timed) = self else { return };
-        timed.disk.report_followers(held, is_sending);
+        timed.disk.report_followers(held, is_busy);
         if let Some(DiskError::Io { file, error, .. }) = timed.disk.take_damage() {
             warn_of_damage(&file, &error);
         }
@@ -622,9 +653,27 @@ impl Storage for HostStorage {
                 memory.stage(name, offset, bytes).map_err(|never| match never {})
             }
             Self::Background(background) => Ok(background.snapshots.stage(name, offset, bytes)),
-            Self::Disk(timed) => timed.disk.gather(name, offset, bytes),
+            Self::Disk(timed) => timed.stage(name, offset, bytes),
             Self::Witness(_) => Ok(Staging::NoRoom),
         }
+    }
+
+    fn refuses_snapshot(&self) -> bool {
+        matches!(self, Self::Disk(timed) if timed.refuses_snapshot())
+    }
+
+    fn can_stage(&self) -> bool {
+        !matches!(self, Self::Disk(timed) if !timed.disk.can_stage())
+    }
+
+    fn staged_checksum(&self) -> Option<u32> {
+        let Self::Disk(timed) = self else { return None };
+        timed.disk.staged_checksum()
+    }
+
+    fn defer_restore(&mut self, offset: u64, begin: &mut dyn FnMut() -> Option<Restorer>) -> bool {
+        let Self::Disk(timed) = self else { return false };
+        timed.disk.defer_restore(offset, begin)
     }
 
     fn found(
@@ -660,7 +709,7 @@ impl Storage for HostStorage {
                 Ok(Persisted::Done)
             }
             Self::Disk(timed) => {
-                timed.installing = Some(timed.clock.now());
+                (timed.installing, timed.refused_at) = (Some(timed.clock.now()), None);
                 timed.unwritten.hand_over(receipt, timed.clock);
                 timed.disk.install(snapshot, receipt)
             }
@@ -701,5 +750,6 @@ pub(crate) fn take(path: &Path) -> Result<Directory, DiskError> {
 
 /// The folder in a directory in which a restore writes its files first.
 pub const STAGING: &str = ".restore";
+const REFUSAL_LASTS: Ticks = Ticks(15_000_000);
 const LOCK_LIMIT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(20);

@@ -151,7 +151,7 @@ pub fn survivor<M: StateMachine>(
         raft => raft,
     };
     let mut node = Box::new(Node::new(raft.map_err(io::Error::other)?, storage, machine));
-    if !restore_stored(&mut node, &recovered)? {
+    if !restore_stored(&mut node, recovered.clone())? {
         // Any unread state would be missing from the new snapshot.
         let snapshot = path.join("snapshot").display().to_string();
         return Err(io::Error::other(StartError::Snapshot(snapshot)));

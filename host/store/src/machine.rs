@@ -13,6 +13,7 @@ mod queue;
 mod reading;
 mod records;
 mod renewals;
+mod restore;
 mod snapshot;
 mod steps;
 mod uploads;
@@ -20,6 +21,7 @@ mod uploads;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::{Duration, Instant};
 
+use coracle::internal::Restorer;
 use coracle::{
     BadSnapshot, Era, Full, Moment, Sink, SmallMembers, Source, StateMachine, Ticks, Time,
 };
@@ -72,6 +74,10 @@ pub struct Store {
     /// The memory that the history may take, if this node sets that.
     history_bytes: Option<u64>,
     observer: Option<Observer>,
+    /// Set if another thread may restore the store.
+    background: Option<restore::Background>,
+    /// Set while it does.
+    restoring: Option<restore::Slot>,
     /// What the other members can hold.
     small: SmallMembers,
     era: Era,
@@ -110,6 +116,8 @@ impl Store {
             memory: 0,
             history_bytes: None,
             observer: None,
+            background: None,
+            restoring: None,
             small: SmallMembers::default(),
             era: Era::new(4, Ticks(1000)),
             function: Affine::new(),
@@ -236,6 +244,7 @@ impl Store {
     }
 
     fn freeze(&self) -> Frozen {
+        self.assert_restored();
         Frozen {
             function: self.function,
             origin: self.origin,
@@ -261,6 +270,7 @@ impl StateMachine for Store {
     type Answer<'a> = Answer<'a>;
 
     fn apply(&mut self, command: Command<'_>) -> Response {
+        self.assert_restored();
         let result = match command {
             Command::Add(operand) => self.function.add(operand).map_err(too_large),
             Command::Sub(operand) => self.function.sub(operand).map_err(too_large),
@@ -313,6 +323,7 @@ impl StateMachine for Store {
     }
 
     fn query<'a>(&'a self, query: &Query<Key>) -> Answer<'a> {
+        self.assert_restored();
         match query {
             Query::Integer => {
                 let (a, b) = (self.function.a(), self.function.b());
@@ -371,26 +382,15 @@ impl StateMachine for Store {
     }
 
     fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot> {
-        let mut history = std::mem::take(&mut self.history);
-        history.interrupt(self.era.moment().index.0);
-        let (init, configured, small) = (self.init, self.configured, self.small);
-        let era = self.era.clone();
-        let exports = std::mem::take(&mut self.exports);
-        let receipts = std::mem::take(&mut self.receipts);
-        let (observer, empty) = (self.observer.take(), Self::new(init, configured));
-        let empty = empty.with_memory(self.memory).with_history_bytes(self.history_bytes);
-        *self = Self { era, history, exports, receipts, small, observer, ..empty };
-        // The old keys are freed by now, so the two states never take memory together.
-        let thawed = snapshot::read(&mut Counted::source(source, self.observer.as_ref()))?;
-        self.function = thawed.function;
-        self.records = thawed.records;
-        self.uploads = thawed.uploads;
-        self.capacity = thawed.capacity;
-        self.origin = thawed.origin;
-        self.has_level_3 = thawed.has_level_3;
-        self.tracking = thawed.tracking;
-        self.lead(Time(0));
-        Ok(())
+        self.restore_now(source)
+    }
+
+    fn begin_restore(&mut self, bytes: u64) -> Option<Restorer> {
+        self.restorer(bytes)
+    }
+
+    fn finish_restore(&mut self) {
+        self.adopt_restored();
     }
 
     fn era(&self) -> Option<&Era> {

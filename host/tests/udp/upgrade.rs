@@ -113,7 +113,12 @@ fn mix_leases_and_long_transactions(release: &str) {
 
 /// Overwrites a store of 2 MB until a log of 1 MiB has had two new segments on disk.
 fn rewrite(trio: &Cluster, round: u8) {
-    for part in (0..4).cycle().take(20) {
+    write_parts(trio, round, 20);
+}
+
+/// Overwrites this many quarters of that store.
+fn write_parts(trio: &Cluster, round: u8, parts: usize) {
+    for part in (0..4).cycle().take(parts) {
         let mut writer =
             Process::start(&["client", "--timeout", "60s", "--servers", &trio.servers(), "txn"]);
         for key in 0..10 {

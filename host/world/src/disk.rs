@@ -12,13 +12,32 @@ use coracle_devices::files::Fake;
 /// Writes a snapshot into memory.
 pub type MemoryTask = Box<dyn FnOnce() + Send>;
 
+/// What a disk has done.
+#[derive(Clone, Copy, Default)]
+pub struct Work {
+    pub syncs: u64,
+    pub bytes: u64,
+}
+
+impl Work {
+    #[must_use]
+    pub const fn since(self, earlier: Self) -> Self {
+        Self { syncs: self.syncs - earlier.syncs, bytes: self.bytes - earlier.bytes }
+    }
+
+    pub const fn add(&mut self, more: Self) {
+        self.syncs += more.syncs;
+        self.bytes += more.bytes;
+    }
+}
+
 #[derive(Default)]
 pub struct Disk {
     pub files: Fake,
     /// Present while a member has the directory open.
     pub stepper: Option<Stepper>,
-    /// The syncs that opening the directory took, until the machine has charged their time.
-    pub opening_syncs: u64,
+    /// The work of opening the directory, until the machine has charged its time.
+    pub opening: Work,
     memory_tasks: Arc<Mutex<Vec<MemoryTask>>>,
     /// The capacity in bytes, if it is limited.
     limit: Option<usize>,
@@ -51,11 +70,16 @@ impl Disk {
         self.files.after_crash(&mut Xoshiro256PlusPlus::seed_from_u64(seed))
     }
 
-    /// Runs a step, and returns how often it synced.
-    pub fn step(&self, step: impl FnOnce(&Stepper)) -> u64 {
-        let before = self.files.syncs();
+    /// Runs a step, and returns its work.
+    pub fn step(&self, step: impl FnOnce(&Stepper)) -> Work {
+        let before = self.work();
         self.stepper.as_ref().map(step);
-        self.files.syncs() - before
+        self.work().since(before)
+    }
+
+    /// All that it has done.
+    pub fn work(&self) -> Work {
+        Work { syncs: self.files.syncs(), bytes: self.files.moved() }
     }
 
     /// Whether a member that starts from these files knows of a log entry.
@@ -79,7 +103,7 @@ impl Disk {
 
     /// Ends the process. Data that it has not written is lost.
     pub fn close(&mut self) {
-        (self.stepper, self.opening_syncs) = (None, 0);
+        (self.stepper, self.opening) = (None, Work::default());
         self.memory_tasks = Arc::default();
     }
 }

@@ -119,9 +119,10 @@ impl Environment for Host {
             segment_bytes: SEGMENT_BYTES.max(self.log_bytes as u64 / 4),
             ..Options::new(DATAGRAM_BYTES, random.next_u64())
         };
-        let before = disk.files.syncs();
+        let before = disk.work();
         let opened = HostStorage::stepped(disk.files.clone(), identity, options);
-        disk.opening_syncs += disk.files.syncs() - before;
+        let work = disk.work().since(before);
+        disk.opening.add(work);
         let (storage, stepper, recovered) = opened.map_err(io::Error::other)?;
         disk.stepper = Some(stepper);
         Ok((storage, recovered))
@@ -137,9 +138,10 @@ impl Environment for Host {
                 .map_err(io::Error::other);
         }
         let mut disk = self.disk.borrow_mut();
-        let before = disk.files.syncs();
+        let before = disk.work();
         let opened = HostStorage::stepped_witness(disk.files.clone(), identity);
-        disk.opening_syncs += disk.files.syncs() - before;
+        let work = disk.work().since(before);
+        disk.opening.add(work);
         let (storage, stepper, ballot) = opened.map_err(io::Error::other)?;
         disk.stepper = Some(stepper);
         Ok((storage, ballot))

@@ -13,7 +13,7 @@ use coracle_disk::Stepper;
 use coracle_server::{End, Endpoint, Network, Outbox};
 
 use crate::clock::{Clock, micros};
-use crate::disk::Disk;
+use crate::disk::{Disk, Work};
 use crate::host::{Host, Naming, PORT};
 use crate::net::{Chore, Event, LONGEST_WAIT, SharedNet};
 use crate::program::{self, Inbox, Process, Spec, id_of};
@@ -140,11 +140,11 @@ impl Machine {
         self.turn();
     }
 
-    /// Blocks the member's loop for this long, and for the syncs with which it has opened its directory.
+    /// Blocks the member's loop for this long, and for the work with which it has opened its directory.
     fn block(&mut self, delay: Micros) {
-        let syncs = std::mem::take(&mut self.disk.borrow_mut().opening_syncs);
-        if syncs > 0 || delay > Micros(0) {
-            let delay = delay.plus(self.sync_time().times(syncs));
+        let work = std::mem::take(&mut self.disk.borrow_mut().opening);
+        if work.syncs > 0 || delay > Micros(0) {
+            let delay = delay.plus(self.time_of(work));
             self.run.blocked_until = self.now().plus(delay);
             self.schedule(delay, Chore::Wake);
         }
@@ -240,9 +240,9 @@ impl Machine {
             Chore::DiskTidy => {
                 self.run.is_tidying = false;
                 if !self.run.is_disk_busy {
-                    let syncs = self.disk.borrow().step(Stepper::tidy);
+                    let work = self.disk.borrow().step(Stepper::tidy);
                     self.run.is_disk_busy = true;
-                    self.schedule(self.sync_time().times(syncs), Chore::DiskComplete);
+                    self.schedule(self.time_of(work), Chore::DiskComplete);
                 }
                 return;
             }
@@ -264,8 +264,13 @@ impl Machine {
             self.crash();
             return self.start_after(down);
         }
-        let syncs = self.disk.borrow().step(Stepper::write);
-        self.schedule(self.sync_time().times(syncs.saturating_sub(1)), Chore::DiskComplete);
+        let Work { syncs, bytes } = self.disk.borrow().step(Stepper::write);
+        let rest = Work { syncs: syncs.saturating_sub(1), bytes };
+        self.schedule(self.time_of(rest), Chore::DiskComplete);
+    }
+
+    fn time_of(&self, Work { syncs, bytes }: Work) -> Micros {
+        self.sync_time().times(syncs).plus(Micros(bytes * micros(self.spec.megabyte) / 1_000_000))
     }
 
     fn sync_time(&self) -> Micros {
@@ -309,7 +314,10 @@ impl Machine {
         let disk = self.disk.borrow();
         if !self.run.is_saving && disk.has_snapshot() {
             self.run.is_saving = true;
-            let time = Micros(self.sync_time().times(2).0 + micros(self.spec.encoding));
+            // The new snapshot's size is not known yet, and the last one stands for it.
+            let bytes = disk.files.bytes("snapshot").map_or(0, |it| it.len() as u64);
+            let time =
+                self.time_of(Work { syncs: 2, bytes }).plus(Micros(micros(self.spec.encoding)));
             self.schedule(time, Chore::Snapshot);
         }
         let Some(stepper) = disk.stepper.as_ref().filter(|_| !self.run.is_disk_busy) else {

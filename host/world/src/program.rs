@@ -151,7 +151,8 @@ pub(crate) fn start(
     let store = move || {
         let net = net.clone();
         let clock = move || Duration::from_micros(net.lock().now().0);
-        Store::new(Number::default(), capacity).simulated(clock)
+        // Simulated states are small, and should take the path of large ones.
+        Store::new(Number::default(), capacity).simulated(clock).restoring_in_background(0, || ())
     };
     let first_level = || {
         let (arena, slots) = (vec![0; 1 << 16], vec![coracle_machines::Slot::EMPTY; 64]);

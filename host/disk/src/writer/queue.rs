@@ -3,14 +3,16 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use coracle::{Index, Summary};
+use coracle::Index;
+use coracle::internal::Restorer;
 
 use crate::error::DiskError;
 use crate::files::Files;
 use crate::format::RECORD_OVERHEAD;
-use crate::gathered::{Gathered, StagingFile};
 use crate::medium::{Batch, Medium};
 use crate::snapshot::{Blocks, SnapshotMeta};
+use crate::spool::StagingFile;
+use crate::staged::{Staged, StagedSource};
 use crate::sums::Sums;
 
 /// The shared queue. Both threads lock it only briefly.
@@ -49,7 +51,7 @@ pub(super) enum Job<F: Files, T> {
     Finish,
     /// Deletes a few of the segments that it covers, so that writes never wait for all of them.
     Sweep,
-    /// Writes a leader's snapshot and makes it current.
+    /// Finishes the file of a leader's snapshot, restores from it if asked to, and makes it current.
     Install(Box<Complete<F>>, T),
     /// Closes a replaced file, since freeing its space may be slow.
     Close(Arc<F::File>),
@@ -57,10 +59,29 @@ pub(super) enum Job<F: Files, T> {
 
 /// A leader's snapshot that was received completely.
 pub(crate) struct Complete<F: Files> {
-    pub(crate) gathered: Arc<Gathered>,
-    pub(crate) room: StagingFile<F>,
+    pub(crate) staged: Staged<F::File>,
+    pub(crate) file: StagingFile<F>,
     pub(crate) meta: SnapshotMeta,
-    pub(crate) summary: Summary,
+    /// Restores the state machine, whose data begins at this offset.
+    pub(crate) restorer: Option<(u64, Restorer)>,
+}
+
+impl<F: Files> Complete<F> {
+    /// Runs the restorer, if there is one. The file's path is for errors.
+    pub(super) fn restore(&mut self, path: String) -> Result<(), DiskError> {
+        let Some((offset, restorer)) = self.restorer.take() else { return Ok(()) };
+        let length = self.staged.name.length;
+        let mut source = StagedSource { staged: &mut self.staged, offset, error: None };
+        let is_restored = restorer(&mut source).is_ok() && source.offset == length;
+        match source.error {
+            Some(error) => Err(DiskError::io(path, "read", error)),
+            None if is_restored => Ok(()),
+            None => {
+                let what = "a leader's snapshot cannot be restored here".to_owned();
+                Err(DiskError::Foreign { file: path, what })
+            }
+        }
+    }
 }
 
 /// Completed work that has not been reported yet.
@@ -70,7 +91,7 @@ pub(crate) struct News<F: Files, T> {
     /// The node's own snapshot, or `Some(None)` if there was no space.
     pub(crate) saved: Option<Option<(F::File, Sums)>>,
     /// The file and checksums of an installed snapshot.
-    pub(crate) installed: Option<(F::File, Sums)>,
+    pub(crate) installed: Option<(Arc<F::File>, Sums)>,
 }
 
 impl<F: Files, T> Queue<F, T> {

@@ -24,6 +24,7 @@ mod segments;
 mod sending;
 mod simulated;
 mod slow;
+mod staging;
 mod start;
 mod stepped;
 mod telling;

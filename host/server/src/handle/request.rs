@@ -21,6 +21,8 @@ pub enum Request<M: ThreadMachine> {
     Read(Answer<M>, Option<Duration>),
     /// A read of the node as it is.
     Look(Look<M>),
+    /// Like `Look`, but not of the state machine, so it need not wait for a restore.
+    Status(Look<M>),
     Contact(Promise<Contact>),
     Watch(Watcher),
     Follow(Follower<M>),

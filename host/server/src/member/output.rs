@@ -6,10 +6,11 @@ use coracle::{Destination, Epoch, Event, Index, RoleName, Storage, Ticks};
 use log::{info, warn};
 
 use super::Member;
+use super::budget::Budget;
 use crate::datagram::Endpoint;
 use crate::environment::Outbox;
 use crate::keys::sealing::Addressee;
-use crate::limits::DATAGRAM_BYTES;
+use crate::limits::{DATAGRAM_BYTES, LONGEST_TURN};
 use crate::platform::ThreadMachine;
 
 impl<M: ThreadMachine> Member<M> {
@@ -31,6 +32,7 @@ impl<M: ThreadMachine> Member<M> {
         if !self.followers.is_empty() || !self.waiting.is_idle() {
             self.node.await_commits();
         }
+        self.reads.answer(&self.node, &*self.environment);
         for pass in 0.. {
             // These come first, so that the node writes all new entries at once.
             let has_sent = pass < MOST_PASSES && self.poll_commands(out);
@@ -39,12 +41,13 @@ impl<M: ThreadMachine> Member<M> {
             self.poll_node(out)?;
             let has_asked = self.ask_for_waiting(out);
             // The node's replies and commits may have unblocked the others.
-            if pass > 0 && !has_sent && !has_transferred && !has_asked {
+            if self.has_more_answers || pass > 0 && !has_sent && !has_transferred && !has_asked {
                 break;
             }
         }
         let state = (self.node.raft().hard_state().epoch, self.node.raft().applied());
-        if std::mem::replace(&mut self.followed, state) != state {
+        if !self.node.raft().is_restoring() && std::mem::replace(&mut self.followed, state) != state
+        {
             self.followers.retain_mut(|follower| follower(&self.node));
         }
         Ok(())
@@ -52,7 +55,7 @@ impl<M: ThreadMachine> Member<M> {
 
     #[inline(never)]
     fn poll_node(&mut self, out: &mut dyn Outbox) -> io::Result<()> {
-        let now = self.now;
+        let (now, mut answers) = (self.now, Budget::default());
         loop {
             let event = match self.node.poll(&mut self.outgoing) {
                 Ok(event) => event,
@@ -86,8 +89,15 @@ impl<M: ThreadMachine> Member<M> {
                 Some(Event::Send { to: Destination::Client(at), datagram }) => {
                     let length = datagram.len();
                     self.send_outgoing_reply(at, length, out);
+                    // Answers come last, so the node has nothing more urgent left.
+                    if answers.spend(&*self.environment) {
+                        self.has_more_answers = true;
+                        return Ok(());
+                    }
                 }
-                Some(Event::Reads(reads)) => self.reads.finish(reads, &self.node),
+                Some(Event::Reads(reads)) => {
+                    self.reads.finish(reads, &self.node, &*self.environment);
+                }
                 Some(Event::Applied { .. }) => {
                     if let Some(comparison) = &mut self.guards.comparison {
                         comparison.on_applied(&self.node, &mut *self.environment);
@@ -105,7 +115,8 @@ impl<M: ThreadMachine> Member<M> {
 
     /// Whether committed commands wait to be applied.
     pub(super) fn has_backlog(&self) -> bool {
-        self.node.raft().applied() < self.node.raft().commit()
+        let raft = self.node.raft();
+        raft.applied() < raft.commit() && !raft.is_restoring()
     }
 
     /// Whether this round has lasted so long that heartbeats and votes must get their turn.
@@ -162,5 +173,3 @@ impl<M: ThreadMachine> Member<M> {
 
 /// How often the program's commands are polled in one round, so that long ones starve no timer.
 const MOST_PASSES: usize = 8;
-/// The budget for applying commands in one round, unless a fifth of a heartbeat is less.
-const LONGEST_TURN: Ticks = Ticks(10_000);

@@ -16,6 +16,7 @@ use crate::datagram::traffic::Traffic;
 use crate::guards::fault::caught;
 use crate::handle::{End, Handle};
 use crate::keys::reload::Staleness;
+use crate::limits::LONGEST_TURN;
 use crate::member::Member;
 use crate::member::inbox::Inbox;
 use crate::platform::{HostNode, ThreadMachine};
@@ -127,16 +128,23 @@ impl<M: ThreadMachine> Steps<M> {
     /// # Errors
     /// When its storage has failed.
     pub fn pass_time(&mut self) -> io::Result<()> {
-        self.member.tell_time(self.event_loop.now())
+        let now = self.event_loop.now();
+        self.event_loop.turns.begin(now);
+        self.member.tell_time(now)
     }
 
-    /// Handles the requests of handles, and at most 1,024 datagrams so that timers are not starved.
+    /// Handles the requests of handles, and datagrams for at most 10 ms or up to 1,024, so that timers are not starved.
     pub fn receive(&mut self) {
         // The clock is read for each input: the process may have been stopped for longer than a lease.
+        let mut end = None;
         for _ in 0..MOST_AT_ONCE {
             let Some((length, from)) = self.event_loop.receive(&mut self.incoming) else { break };
             let datagram = self.incoming.get_mut(..length).unwrap_or_default();
-            self.member.step(self.event_loop.now(), from, datagram, &mut self.event_loop);
+            let now = self.event_loop.now();
+            self.member.step(now, from, datagram, &mut self.event_loop);
+            if now >= *end.get_or_insert(now.plus(LONGEST_TURN)) {
+                break;
+            }
         }
         self.inbox.deliver(&mut self.member, || self.event_loop.now());
     }

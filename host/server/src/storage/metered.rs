@@ -122,6 +122,10 @@ impl File for Metered<Box<dyn File>> {
         self.inner.set_length(length)
     }
 
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        self.inner.allocate(length)
+    }
+
     fn sync(&self) -> io::Result<()> {
         self.traffic.synced();
         self.inner.sync()

@@ -2,8 +2,11 @@
 
 use std::io;
 
-use coracle::{EntryKind, Index, LogSize, Member, Members, Memory, NodeId, Options, Raft, Seal};
-use coracle_disk::{RaftError, Recovered, SnapshotReader, walk};
+use coracle::{
+    EntryKind, Index, LogSize, Member, Members, Memory, NodeId, Options, Platform, Raft, RaftOf,
+    Seal,
+};
+use coracle_disk::{RaftError, Recovered, Replay, SnapshotReader, walk};
 use rand_core::Rng;
 
 use super::HostStorage;
@@ -68,6 +71,16 @@ impl HostStorage {
                 recovered.raft(options, others, parts)
             }
         }
+    }
+
+    /// Frees `recovered`, and returns its entries if the node must replay them.
+    pub(crate) fn prepare_replay<P: Platform, const N: usize>(
+        &self,
+        recovered: Recovered,
+        raft: &RaftOf<P, N>,
+    ) -> Option<Replay> {
+        let Self::Disk(timed) = self else { return None };
+        self.needs_replay().then(|| timed.disk.prepare_replay::<P, N>(recovered, raft))
     }
 
     /// Opens the directory's snapshot, if there is one.

@@ -20,6 +20,11 @@ impl Unwritten {
         self.0 = self.0.filter(|(last, _)| *last != durable).map(|(last, _)| (last, clock.now()));
     }
 
+    /// Records that the disk's thread is at work on the oldest of them.
+    pub fn on_progress(&mut self, clock: Clock) {
+        self.0 = self.0.map(|(last, _)| (last, clock.now()));
+    }
+
     pub fn span(&self, clock: Clock) -> Ticks {
         clock.since(self.0.map(|(_, since)| since))
     }

@@ -219,7 +219,7 @@ fn a_read_error_during_a_restore_is_not_blamed_on_another_program() {
     recover(folder.path(), SUM).unwrap();
     let (storage, found) = open_storage(&folder);
     fs::write(folder.path().join("snapshot"), "").unwrap();
-    let error = restore_stored(&mut node_on(storage, &found), &found).unwrap_err().to_string();
+    let error = restore_stored(&mut node_on(storage, &found), found).unwrap_err().to_string();
     assert!(error.contains("snapshot cannot be read ("), "{error}");
 }
 

@@ -12,7 +12,8 @@ use crate::{Content, Event, EventKind, Store};
 #[derive(Debug)]
 pub(super) struct Backlog {
     pub(super) entries: Vec<Entry>,
-    /// The version after the entries, if it left the history before it was collected.
+    /// The version after the entries, if it left the history before it was collected, or too many changes
+    /// followed it.
     pub(super) missed: Option<u64>,
     /// The first version that has been neither collected nor missed.
     pub(super) next: u64,
@@ -45,10 +46,12 @@ impl Backlog {
 
     fn catch_up(&mut self, store: &Store) {
         if self.missed.is_none() {
-            match store.changes_since(&[], true, Cursor { version: self.next, skip: 0 }, usize::MAX)
-            {
-                Ok(new) => self.entries.extend(new.changes.into_iter().map(Entry::from)),
-                Err(_) => self.missed = Some(self.next),
+            let from = Cursor { version: self.next, skip: 0 };
+            match store.changes_since(&[], true, from, MAX_AT_ONCE) {
+                Ok(new) if !new.has_more => {
+                    self.entries.extend(new.changes.into_iter().map(Entry::from));
+                }
+                Ok(_) | Err(_) => self.missed = Some(self.next),
             }
         }
         self.next = self.next.max(store.version() + 1);
@@ -78,3 +81,5 @@ impl From<Recorded> for Entry {
 
 const MAX_INLINE_BYTES: usize = 1024;
 const MAX_ENTRIES: usize = 16_384;
+/// Collecting more would stall the member. The watches then fetch their own changes, a few at a time.
+const MAX_AT_ONCE: usize = 131_072;

@@ -238,7 +238,7 @@ fn run(feed: &Weak<Feed>, member: &Handle<Store>, signals: &Receiver<()>) {
 }
 
 /// These two bound the work that lagging watches add to one round of the member's loop.
-const FETCHES_PER_ROUND: usize = 64;
+const FETCHES_PER_ROUND: usize = 16;
 const FETCHED_CHANGES: usize = 16;
 /// The interval between checks that the member still reaches a majority.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);

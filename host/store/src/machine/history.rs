@@ -135,12 +135,12 @@ impl History {
         self.most_memory = memory;
     }
 
-    /// Records that changes were missed up to the version `last` of a snapshot; zero if it has none.
-    pub(crate) fn interrupt(&mut self, last: u64) {
+    /// The history that follows this one after a snapshot, whose version is `last`; zero if it has none.
+    pub(crate) fn interrupted(&self, last: u64) -> Self {
         // Skipping a number makes the gap visible.
         let first = self.end() + 1;
         let timeline = Timeline { first, ..Timeline::default() };
-        *self = Self { timeline, recent: first, last, ..Self::default() };
+        Self { timeline, recent: first, last, ..Self::default() }
     }
 
     pub(crate) fn push(&mut self, version: u64, key: Bytes, to: Fate, before: Option<Record>) {

@@ -72,6 +72,7 @@ impl Store {
     /// The index of the last applied entry; zero below level 2.
     #[must_use]
     pub fn version(&self) -> u64 {
+        self.assert_restored();
         if self.has_versions() { self.now().index.0 } else { 0 }
     }
 

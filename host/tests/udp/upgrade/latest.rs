@@ -64,4 +64,24 @@ fn a_large_store_is_upgraded_and_rolled_back() {
     }
 }
 
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade"]
+fn an_earlier_follower_catches_up_from_the_log_on_its_leaders_disk() {
+    let earlier = program_of(RELEASE);
+    let mut trio =
+        Cluster::of(3).durable().no_console().with(&["--log-bytes", "1MiB", "--log", "info"]);
+    (0..2).for_each(|place| trio.start_as(place, CORACLE));
+    trio.start_as(2, &earlier);
+    rewrite(&trio, 1);
+    let written = trio.status_of(0)["applied"].as_u64();
+    trio.until(2, "up to date", |status| status["durable"].as_u64() >= written);
+    trio[2].kill();
+    // More than the memory holds.
+    write_parts(&trio, 2, 3);
+    let written = trio.status_of(0)["applied"].as_u64();
+    trio.start_as(2, &earlier);
+    trio.until(2, "up to date", |status| status["applied"].as_u64() >= written);
+    assert_eq!(trio.status_of(2)["counters"]["snapshots_installed"], 0);
+}
+
 const RELEASE: &str = "77e3ed17";

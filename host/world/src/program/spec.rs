@@ -21,7 +21,9 @@ pub struct Spec {
     pub has_disk: bool,
     /// A sync takes between half of this and all of it.
     pub sync: Duration,
-    /// How long a snapshot takes, besides its syncs.
+    /// How long the disk takes for a megabyte, when it writes entries and snapshots or is read at a start.
+    pub megabyte: Duration,
+    /// How long a snapshot takes, besides that.
     pub encoding: Duration,
     /// The longest that a start waits for a name server or the directory's lock.
     pub start_delay: Duration,
@@ -61,6 +63,7 @@ impl Default for Spec {
             log: (64 << 10, 256),
             window: 8 << 10,
             capacity: STANDARD_CAPACITY,
+            megabyte: Duration::ZERO,
             encoding: Duration::ZERO,
             snapshot_bytes: 160 << 20,
             snapshot_chunks: None,

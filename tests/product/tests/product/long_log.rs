@@ -248,6 +248,38 @@ fn a_server_that_has_not_shown_its_version_keeps_the_log_short() {
 }
 
 #[test]
+fn a_server_that_goes_down_while_the_store_is_small_has_shown_its_version() {
+    Sim::test(|sim| {
+        sim.cluster(3, &spec());
+        sim.sleep(5 * SECOND);
+        sim.crash(3);
+        (0..2).for_each(|_| rewrite(sim, 0));
+        assert!(sim.log(1).contains(ALLOWED) && sim.log(2).contains(ALLOWED));
+    });
+}
+
+#[test]
+fn a_follower_without_space_for_the_snapshot_reports_a_full_disk() {
+    Sim::test(|sim| {
+        large_trio(sim);
+        hand_to(sim, 1);
+        sim.crash(3);
+        (1..=3).for_each(|round| rewrite(sim, round));
+        sim.start(3);
+        sim.limit_disk(3, Some(KEYS * VALUE_BYTES / 2));
+        let is_full = || status(sim, 3).health.unwrap().is_full;
+        sim.until("it refuses", || counters(sim, 3).snapshots_too_large > 0);
+        for _ in 0..30 {
+            sim.sleep(SECOND);
+            assert!(is_full());
+        }
+        sim.limit_disk(3, None);
+        until_settled(sim);
+        assert!(!is_full());
+    });
+}
+
+#[test]
 fn a_long_log_leaves_room_for_the_next_snapshot() {
     Sim::test(|sim| {
         large_trio(sim);
@@ -258,8 +290,9 @@ fn a_long_log_leaves_room_for_the_next_snapshot() {
     });
 }
 
+/// A snapshot takes four heartbeats to write, as that of a much larger store does on a real disk.
 fn spec() -> Spec {
-    Spec { log: (64 << 10, 256), ..Spec::default() }
+    Spec { log: (64 << 10, 256), megabyte: Duration::from_millis(300), ..Spec::default() }
 }
 
 /// Three servers whose store is ten times their log.

@@ -2,6 +2,8 @@
 
 mod addresses;
 mod bulk;
+mod crowds;
+mod distant;
 mod divergence;
 mod first_start;
 mod founders;
@@ -18,6 +20,7 @@ mod recovery;
 mod removal;
 mod replacing;
 mod restarts;
+mod restoring;
 mod seeds;
 mod services;
 mod slow_disks;
@@ -105,6 +108,9 @@ fn until_settled(sim: &Sim) {
 fn hand_to(sim: &Sim, id: u32) {
     until_settled(sim);
     if until_leader(sim) != id {
+        sim.until("its disk has caught up", || {
+            status(sim, id).durable == status(sim, id).last.index
+        });
         sim.client(&all(sim)).session().transfer(Some(NodeId(id))).unwrap();
     }
 }

@@ -86,7 +86,7 @@ impl<M: StateMachine> Comparison<M> {
 
     #[cold]
     fn capture(&mut self, node: &HostNode<M>, environment: &mut dyn Environment) {
-        let Some(own) = &mut self.own else { return };
+        let Some(own) = self.own.as_mut().filter(|_| !node.raft().is_restoring()) else { return };
         own.is_reached = true;
         let digest = Arc::clone(&own.digest);
         if (node.raft().hard_state().epoch, node.raft().applied()) != own.position {

@@ -6,8 +6,10 @@ use std::time::Duration;
 use coracle::{ReadId, Ticks};
 
 use super::commands::no_answer;
+use crate::environment::Environment;
 use crate::failure::Failure;
 use crate::handle::request::Answer;
+use crate::member::budget::Budget;
 use crate::platform::ticks;
 use crate::platform::{HostNode, ThreadMachine};
 
@@ -20,6 +22,8 @@ pub struct Reads<M: ThreadMachine> {
     check_at: Ticks,
     /// Reads that wait for the cluster, by ascending id.
     asked: VecDeque<(ReadId, Read<M>)>,
+    /// Confirmed reads for which the last round had no time left.
+    ready: VecDeque<Read<M>>,
 }
 
 struct Read<M: ThreadMachine> {
@@ -36,6 +40,7 @@ impl<M: ThreadMachine> Reads<M> {
             ask_at: Ticks(0),
             check_at: Ticks::NEVER,
             asked: VecDeque::new(),
+            ready: VecDeque::new(),
         }
     }
 
@@ -49,7 +54,12 @@ impl<M: ThreadMachine> Reads<M> {
     }
 
     pub fn is_idle(&self) -> bool {
-        self.due.is_empty() && self.asked.is_empty()
+        self.due.is_empty() && self.asked.is_empty() && self.ready.is_empty()
+    }
+
+    /// Whether confirmed reads wait for the next round.
+    pub fn has_ready(&self) -> bool {
+        !self.ready.is_empty()
     }
 
     /// Fails the reads that have taken too long.
@@ -58,7 +68,9 @@ impl<M: ThreadMachine> Reads<M> {
         if self.check_at <= now {
             let raft = node.raft();
             self.give_up(now, &|limit| match raft.leader() {
-                Some(_) if raft.is_receiving_snapshot() => CATCHING_UP.to_owned(),
+                Some(_) if raft.is_receiving_snapshot() || raft.is_restoring() => {
+                    CATCHING_UP.to_owned()
+                }
                 leader => no_answer(limit, leader),
             });
         }
@@ -82,6 +94,7 @@ impl<M: ThreadMachine> Reads<M> {
             Some(read)
         };
         self.due = self.due.drain(..).filter_map(&mut check).collect();
+        self.ready = self.ready.drain(..).filter_map(&mut check).collect();
         self.asked =
             self.asked.drain(..).filter_map(|(id, read)| Some((id, check(read)?))).collect();
     }
@@ -105,21 +118,45 @@ impl<M: ThreadMachine> Reads<M> {
     }
 
     /// Answers the reads that are ready, and retries those that have failed.
-    pub fn finish(&mut self, reads: coracle::Reads, node: &HostNode<M>) {
-        let mut again = VecDeque::new();
+    pub fn finish(
+        &mut self,
+        reads: coracle::Reads,
+        node: &HostNode<M>,
+        environment: &dyn Environment,
+    ) {
+        let (mut again, has_time) = (VecDeque::new(), self.ready.is_empty());
         while let Some((_, read)) = self.asked.pop_front_if(|(id, _)| *id <= reads.upto) {
             if reads.is_ready {
-                (read.answer)(Ok(node));
+                self.ready.push_back(read);
             } else {
                 again.push_back(read);
             }
         }
         self.retry(again);
+        if has_time {
+            self.answer(node, environment);
+        }
+    }
+
+    /// Answers confirmed reads, within the budget of a round.
+    pub fn answer(&mut self, node: &HostNode<M>, environment: &dyn Environment) {
+        if node.raft().is_restoring() {
+            let again = std::mem::take(&mut self.ready);
+            return self.retry(again);
+        }
+        let mut answers = Budget::default();
+        while let Some(read) = self.ready.pop_front() {
+            (read.answer)(Ok(node));
+            if answers.spend(environment) {
+                break;
+            }
+        }
     }
 
     /// Retries all reads, after the node has been replaced.
     pub fn retry_all(&mut self) {
-        let again = self.asked.drain(..).map(|(_, read)| read).collect();
+        let again =
+            self.ready.drain(..).chain(self.asked.drain(..).map(|(_, read)| read)).collect();
         self.retry(again);
     }
 

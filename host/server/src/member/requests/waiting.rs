@@ -47,7 +47,8 @@ impl<M: ThreadMachine> Member<M> {
     ) -> bool {
         let is_served = request.route.cluster == CLUSTER
             && datagram.len() <= usize::from(DATAGRAM_BYTES)
-            && self.node.raft().leader().is_some();
+            && self.node.raft().leader().is_some()
+            && !self.node.raft().is_restoring();
         let asked = Asked { client: request.route.client, from, datagram, query };
         is_served && self.waiting.keeps(&asked, &self.node, self.now)
     }
@@ -168,6 +169,9 @@ impl<M: ThreadMachine> Waiting<M> {
     fn look(&mut self, node: &HostNode<M>, now: Ticks) {
         if self.kept.is_empty() {
             return;
+        }
+        if node.raft().is_restoring() {
+            return self.end_all();
         }
         self.note_snapshot(node);
         let applied = node.raft().applied();
