@@ -83,7 +83,7 @@ class Cluster(abc.ABC):
 
     def start(self, node: int) -> None:
         command = [self.program, *self.arguments(node), *self.options]
-        with self.data(node).with_suffix(".log").open("a") as log:
+        with (self.directory / f"{node}.log").open("a") as log:
             self.processes[node] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def kill(self, node: int) -> None:
@@ -192,7 +192,9 @@ class Coracle(Cluster):
 
     def status(self, node: int) -> Status:
         status = json.loads(self.send(node, Request("GET", "/v1/status")))
-        return Status(status["role"] == "leader", status["term"], status["applied"])
+        # A node that is restoring a snapshot already counts its entries.
+        applied = 0 if status["condition"] == "catching up" else status["applied"]
+        return Status(status["role"] == "leader", status["term"], applied)
 
     def put(self, value: bytes, key: str = "key") -> Request:
         return Request("PUT", f"/v1/kv/{key}", value)
