@@ -66,7 +66,7 @@ const LONG: &[(&str, &str)] = &[
     ("tests/measure http --grpc --seconds 3 --rounds 5 --write", BY_HAND),
     ("tests/measure http --grpc --weeks 6", BY_HAND),
     ("tests/measure http --write", BY_HAND),
-    ("tests/measure lagging --only 60MB,600MB,small,2GiB", BY_HAND),
+    ("tests/measure lagging --only 60MB,600MB,small", BY_HAND),
     ("tests/measure loss --write", BY_HAND),
     ("tests/measure profile-model", BY_HAND),
     ("tests/measure profiles --write", BY_HAND),
