@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use coracle::Condition;
+use coracle::{Condition, NodeId};
 use coracle_machines::Number;
 use coracle_product::{Entry, Launcher, Sim, Spec};
 use coracle_server::Server;
@@ -52,6 +52,28 @@ fn it_helps_to_elect_a_leader_once_it_has_restored() {
 }
 
 #[test]
+fn commands_that_a_new_leader_commits_meanwhile_are_applied_afterwards() {
+    Sim::test(|sim| {
+        left_behind(sim);
+        // A restarted leader takes a new snapshot, so its successor's entries follow that directly.
+        [1, 2].into_iter().for_each(|id| sim.crash(id));
+        [1, 2].into_iter().for_each(|id| sim.start(id));
+        let mut client = sim.client(&[1, 2]);
+        client.change(&Change::new().set("before", "yes")).unwrap();
+        let leader = sim.leader().unwrap();
+        receive(sim);
+        let installed = status(sim, 3).applied;
+        client.session().transfer(Some(NodeId(3 - leader))).unwrap();
+        client.change(&Change::new().set("meanwhile", "yes")).unwrap();
+        sim.sleep(SECOND);
+        let now = status(sim, 3);
+        assert!(now.commit > now.applied && now.applied >= installed, "{now:?}");
+        until_settled(sim);
+        assert_eq!(get(sim, 3, "meanwhile").as_deref(), Some("yes"));
+    });
+}
+
+#[test]
 fn a_crash_meanwhile_leaves_its_earlier_state() {
     Sim::test(|sim| {
         restoring(sim);
@@ -91,6 +113,11 @@ fn its_state_is_not_compared_meanwhile() {
 
 /// Node 3 has received a snapshot from node 1, and takes two seconds to restore it.
 fn restoring(sim: &Sim) {
+    left_behind(sim);
+    receive(sim);
+}
+
+fn left_behind(sim: &Sim) {
     sim.cluster(3, &Spec::default());
     set(sim, "first", "yes");
     until_settled(sim);
@@ -100,6 +127,9 @@ fn restoring(sim: &Sim) {
     for key in 0..KEYS {
         client.change(&Change::new().set(key.to_string(), "v".repeat(900))).unwrap();
     }
+}
+
+fn receive(sim: &Sim) {
     sim.start(3);
     sim.until("the transfer begins", || status(sim, 3).counters.chunks_taken > 0);
     sim.hang_disk(3, 2 * SECOND);
