@@ -7,6 +7,7 @@ import contextlib
 import os
 import pathlib
 import random
+import shutil
 import socket
 import threading
 import time
@@ -19,6 +20,8 @@ from pykit.network import run
 
 V4, V6 = "10.0.0.100", "fd00::100"
 UNIT = "nginx.service"
+# Where the machines have the package, and that of an earlier release.
+PACKAGE, EARLIER = "/home/pi/coracle_*.deb", "/root/earlier.deb"
 # One address is removed before the unit stops, and one afterwards.
 RESOURCES = ["--address", f"{V4}/24", "--unit", UNIT, "--address", f"{V6}/64"]
 
@@ -157,13 +160,18 @@ AnyShop = TypeVar("AnyShop", bound=Shop)
 
 
 @contextlib.contextmanager
-def shop(kind: type[AnyShop], program: pathlib.Path | None) -> Iterator[AnyShop]:
-    """A new cluster without services. Fails at the end if the judge has seen an overlap."""
+def shop(kind: type[AnyShop], program: pathlib.Path | None, earlier: pathlib.Path | None = None) -> Iterator[AnyShop]:
+    """A new cluster without services, from the `earlier` package if one is given.
+
+    Fails at the end if the judge has seen an overlap.
+    """
     with watched(kind, program) as it:
         invitation = ""
         for machine in it.machines:
+            if earlier:
+                shutil.copy(earlier, machine.folder / f"root{EARLIER}")
             if not program:
-                done(machine, "sh", "-c", "dpkg --install /home/pi/coracle_*.deb")
+                done(machine, "sh", "-c", f"dpkg --install {EARLIER if earlier else PACKAGE}")
             if machine is it.machines[0]:
                 invitation = done(machine, "coracle", "init").strip()
             else:
