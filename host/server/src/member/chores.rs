@@ -114,7 +114,10 @@ impl<M: ThreadMachine> Member<M> {
         let leader = self.remote_leader().map_or(self.roster.listen, |leader| leader.at.remote);
         let Self { chores, node, contacts, .. } = self;
         let network = self.environment.network();
-        chores.moving.update(node, leader, contacts, network, now);
+        if chores.moving.update(node, leader, contacts, network, now) {
+            // A witness has no member list, and hears only the leader.
+            chores.greetings.start(contacts.others(node, coracle::Member::is_witness), now);
+        }
         chores.full_disk.update(node, contacts, now);
         chores.fitting.update(node, contacts, now);
         chores.long_log.update(node, contacts, now);
@@ -140,7 +143,7 @@ impl<M: ThreadMachine> Member<M> {
         if !node.raft().is_receiving_snapshot() {
             node.storage_mut().discard_staged();
         }
-        for (id, address) in chores.greetings.poll(node.raft().leader().is_some(), now) {
+        for (id, address) in chores.greetings.poll(now) {
             if let Some(length) = hello(&self.node, id, &mut self.outgoing) {
                 self.send_outgoing(Addressee { id: Some(id), at: address.into() }, length, out);
             }

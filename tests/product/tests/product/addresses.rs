@@ -5,7 +5,9 @@ use coracle_product::{Entry, Naming, Program, Sim, Spec};
 use coracle_server::Keyring;
 
 use crate::removal::{remove, until_removed};
-use crate::{SECOND, hand_to, set, slow_elections, status, until_leader, until_voters};
+use crate::{
+    SECOND, hand_to, set, slow_elections, status, two_and_a_witness, until_leader, until_voters,
+};
 
 /// Runs a scenario with plain and with sealed datagrams.
 fn plain_and_sealed(naming: Naming, script: fn(&Sim, Spec)) {
@@ -42,6 +44,25 @@ fn a_witness_finds_a_server_by_its_name_when_both_have_moved() {
             .iter()
             .for_each(|step| (1..=2).for_each(|id| step(sim, id)));
         assert_eq!(until_leader(sim), 1);
+    });
+}
+
+#[test]
+fn a_witness_that_moves_with_its_leader_finds_a_follower_that_has_moved_before() {
+    plain_and_sealed(Naming::Wildcard, |sim, spec| {
+        two_and_a_witness(sim, &spec);
+        let leader = until_leader(sim);
+        let follower = 3 - leader;
+        // The witness misses the follower's campaign.
+        sim.cut_one_way(follower, 3);
+        [Sim::kill, Sim::relocate, Sim::start].iter().for_each(|step| step(sim, follower));
+        sim.until("the server follows", || status(sim, follower).leader.is_some());
+        sim.heal();
+        sim.sleep(10 * SECOND);
+        [3, leader].into_iter().for_each(|id| sim.kill(id));
+        sim.swap_addresses(leader, 3);
+        [3, leader].into_iter().for_each(|id| sim.start(id));
+        sim.until("the witness follows", || status(sim, 3).leader.is_some());
     });
 }
 

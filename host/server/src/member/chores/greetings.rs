@@ -1,7 +1,6 @@
-//! Repeats the hellos with which a member that hears no leader shows its new address.
+//! Repeats the hellos with which a member shows its new address to those that cannot read it in the log.
 //!
-//! The next occasion is ten election timeouts away. One hello is easily lost, above all a sealed one
-//! that overtakes its own handshake.
+//! One hello is easily lost, above all a sealed one that overtakes its own handshake.
 
 use std::net::SocketAddr;
 
@@ -26,10 +25,7 @@ impl Greetings {
     }
 
     /// The members to greet now.
-    pub fn poll(&mut self, has_leader: bool, now: Ticks) -> Vec<(NodeId, SocketAddr)> {
-        if has_leader {
-            self.rounds_left = 0;
-        }
+    pub fn poll(&mut self, now: Ticks) -> Vec<(NodeId, SocketAddr)> {
         if self.deadline().is_none_or(|due| now < due) {
             return Vec::new();
         }

@@ -92,7 +92,8 @@ impl Moving {
     }
 
     /// Compares this member's address with the configuration's from time to time. A leader also records
-    /// where it hears witnesses, and members that have stated no address.
+    /// where it hears witnesses, and members that have stated no address. Returns whether this member
+    /// has reported a move of its own.
     pub fn update<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
@@ -100,8 +101,9 @@ impl Moving {
         contacts: &Contacts,
         network: &dyn Network,
         now: Ticks,
-    ) {
+    ) -> bool {
         self.note_placement(node, network);
+        let mut has_moved = false;
         if now >= self.look_at {
             self.look_at = now.plus(INTERVAL);
             self.look_up(now);
@@ -109,6 +111,7 @@ impl Moving {
                 && !self.report.is_running()
             {
                 self.report(leader, named, address);
+                has_moved = named.member.id == self.id && named.address != Address::EMPTY;
             }
         }
         // A name that is not found keeps its address.
@@ -116,6 +119,7 @@ impl Moving {
             self.own.rename(found);
         }
         self.report.poll();
+        has_moved
     }
 
     /// Checks an operator's address as soon as it is listed, so that even an early move is noticed.
