@@ -91,6 +91,14 @@ impl Contact {
         self.address == Some(address) && self.newcomer.is_none() && !self.is_lost
     }
 
+    /// Stops sending to a node of another cluster. While that answers, it keeps the member's session.
+    fn avoid(&mut self, foreign: SocketAddr) {
+        self.foreign = Some(foreign);
+        if self.address == self.foreign {
+            self.address = self.source.or(self.stated).or(self.address);
+        }
+    }
+
     /// The addresses at which it may be, without repetitions.
     fn candidates(&self, stated: Option<SocketAddr>) -> Vec<SocketAddr> {
         // That node would take the place of the member in the next handshake.
@@ -255,7 +263,7 @@ impl Contacts {
             let known = self.all.iter_mut().filter(|known| known.id == id && self.has_keys);
             // The likeliest address is always tried, so it must not displace a stale one.
             let known = known.filter(|it| it.source.or(it.stated) != Some(from.remote));
-            known.for_each(|known| known.foreign = Some(from.remote));
+            known.for_each(|known| known.avoid(from.remote));
             return false;
         }
         let is_unnamed = |member: &MemberId| members.find(*member).is_none();
