@@ -78,11 +78,11 @@ impl Cause {
         let newest = |of_witnesses| {
             statuses.iter().filter(|it| is_witness(it) == of_witnesses).map(|it| it.last).max()
         };
-        // A server behind its witness is hopeless too, but only until a newer one is back.
-        let is_behind = newest(true) > newest(false);
+        // A server behind a witness is hopeless too, but only until a newer one leads.
+        let witnessed = newest(true);
         let is_lost = |it: &Status| {
             is(it, &[Condition::Halted]) && it.contradicted_by().is_none()
-                || !is_behind && is(it, &[Condition::Hopeless])
+                || Some(it.last) >= witnessed && is(it, &[Condition::Hopeless])
         };
         if !is_led && statuses.iter().any(is_lost) {
             return Some(Self::Halted);
@@ -104,15 +104,19 @@ impl Cause {
         }
         let servers = members.iter().filter(|member| !member.is_witness());
         let waits_for: Vec<_> = servers.filter(is_silent).map(|it| it.member.id).collect();
-        if !is_led && !waits_for.is_empty() && is_behind {
+        if !is_led && !waits_for.is_empty() && witnessed > newest(false) {
             return Some(Self::OutOfDate { waits_for });
         }
-        if !is_led && let Some(cause) = Self::never_leads(members, statuses) {
+        // If nothing else explains the lack of a leader, such a member is missing too.
+        let too_few = Self::no_majority(members, is_unheard);
+        // Lifting the option helps only if a majority answers.
+        if !is_led
+            && too_few.is_none()
+            && let Some(cause) = Self::never_leads(members, statuses)
+        {
             return Some(cause);
         }
-        // If nothing else explains the lack of a leader, such a member is missing too.
-        let leaderless = || Self::no_majority(members, is_unheard).unwrap_or(Self::NoLeader);
-        Self::of_nodes(statuses).or_else(|| (!is_led).then(leaderless))
+        Self::of_nodes(statuses).or_else(|| (!is_led).then(|| too_few.unwrap_or(Self::NoLeader)))
     }
 
     fn no_majority(members: &[Member], is_missing: impl Fn(&&Member) -> bool) -> Option<Self> {
