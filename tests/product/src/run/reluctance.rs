@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use coracle::{Condition, RoleName, Status};
+use coracle::{RoleName, Status};
 use coracle_store::Change;
 
 use super::Run;
@@ -103,7 +103,6 @@ impl Run {
         let healthy = voters.iter().filter(|it| !self.failed.borrow().contains(&it.id.0));
         let healthy: Vec<Status> = healthy
             .filter_map(|member| self.sim.status(member.id.0).filter(|it| it.member == *member))
-            .filter(|it| it.condition != Condition::Blank)
             .collect();
         let can_lead = |it: &Status| {
             let id = it.member.id.0;
