@@ -35,7 +35,8 @@ class Writer:
 
     def write(self) -> None:
         lines = (f"set {key} {value}\n" for key, value in self.pairs(self.written).items())
-        self.machine.write("/root/txn", "".join(lines))
+        # The other keys are overwritten in the next lap, which would hide a lost write.
+        self.machine.write("/root/txn", "".join(lines) + f"set done/{self.written} yes\n")
         began = time.monotonic()
         done(self.machine, "sh", "-c", "/root/coracle client txn </root/txn")
         self.longest_wait = max(self.longest_wait, time.monotonic() - began)
@@ -59,10 +60,14 @@ class Writer:
 
     def check(self) -> None:
         """Reads the whole store. Each key must have the value that was acknowledged last."""
+        want(len(self.read("done/")) == self.written, "an acknowledged transaction is lost")
         for number in range(self.written - self.blocks, self.written):
-            listed = done(self.machine, "coracle", "client", "--json", "list", f"load/{number % self.blocks:06}/")
-            found = {it["key"]: it["value"] for it in map(json.loads, listed.splitlines())}
+            found = self.read(f"load/{number % self.blocks:06}/")
             want(found == self.pairs(number), f"the keys of transaction {number} are missing or differ")
+
+    def read(self, prefix: str) -> dict[str, str]:
+        listed = done(self.machine, "coracle", "client", "--json", "list", prefix)
+        return {it["key"]: it["value"] for it in map(json.loads, listed.splitlines())}
 
 
 def rolling(it: Shop, megabytes: int) -> None:
@@ -103,9 +108,10 @@ def replace_nodes(it: Shop, package: str) -> None:
     holder, standby = it.settle()
     before = running()
     for machine in (standby, it.machines[2], holder):
-        old, began = version(machine), time.monotonic()
+        old, node, began = version(machine), processes(machine, "coracle node"), time.monotonic()
         done(machine, "sh", "-c", f"dpkg --install {package}")
         want(version(machine) != old, f"{name(machine)} still has {old}")
+        want(processes(machine, "coracle node") not in ([], node), "the node was not restarted")
         await_health(it)
         print(f"{name(machine)} runs {version(machine)} after {time.monotonic() - began:.0f} s", flush=True)
         # The mixed cluster works for a while, and a lock that is not renewed expires.

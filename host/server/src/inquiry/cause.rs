@@ -78,11 +78,17 @@ impl Cause {
         let newest = |of_witnesses| {
             statuses.iter().filter(|it| is_witness(it) == of_witnesses).map(|it| it.last).max()
         };
+        let is_behind = newest(true) > newest(false);
+        let is_current = |status: &Status| Some(status.last) >= newest(true);
+        let may_lead = |status: &Status| {
+            let is_voter = |it: &Member| it.member == status.member && it.part.is_in_new_half();
+            !is_witness(status) && is_current(status) && members.iter().any(is_voter)
+        };
         // A server behind a witness is hopeless too, but only until a newer one leads.
-        let witnessed = newest(true);
+        let may_catch_up = is_behind || statuses.iter().any(may_lead);
         let is_lost = |it: &Status| {
             is(it, &[Condition::Halted]) && it.contradicted_by().is_none()
-                || Some(it.last) >= witnessed && is(it, &[Condition::Hopeless])
+                || is(it, &[Condition::Hopeless]) && (is_current(it) || !may_catch_up)
         };
         if !is_led && statuses.iter().any(is_lost) {
             return Some(Self::Halted);
@@ -104,7 +110,7 @@ impl Cause {
         }
         let servers = members.iter().filter(|member| !member.is_witness());
         let waits_for: Vec<_> = servers.filter(is_silent).map(|it| it.member.id).collect();
-        if !is_led && !waits_for.is_empty() && witnessed > newest(false) {
+        if !is_led && !waits_for.is_empty() && is_behind {
             return Some(Self::OutOfDate { waits_for });
         }
         // If nothing else explains the lack of a leader, such a member is missing too.

@@ -114,9 +114,8 @@ impl<M: ThreadMachine> Member<M> {
         let leader = self.remote_leader().map_or(self.roster.listen, |leader| leader.at.remote);
         let Self { chores, node, contacts, .. } = self;
         let network = self.environment.network();
-        if chores.moving.update(node, leader, contacts, network, now) {
-            // A witness has no member list, and hears only the leader.
-            chores.greetings.start(contacts.others(node, coracle::Member::is_witness), now);
+        if let Some(witnesses) = chores.moving.update(node, leader, contacts, network, now) {
+            chores.greetings.start(witnesses, now);
         }
         chores.full_disk.update(node, contacts, now);
         chores.fitting.update(node, contacts, now);

@@ -53,6 +53,8 @@ fn a_witness_that_moves_with_its_leader_finds_a_follower_that_has_moved_before()
         two_and_a_witness(sim, &spec);
         let leader = until_leader(sim);
         let follower = 3 - leader;
+        [Sim::kill, Sim::relocate, Sim::start].iter().for_each(|step| step(sim, 3));
+        sim.sleep(10 * SECOND);
         // The witness misses the follower's campaign.
         sim.cut_one_way(follower, 3);
         [Sim::kill, Sim::relocate, Sim::start].iter().for_each(|step| step(sim, follower));

@@ -44,6 +44,27 @@ fn each_member_may_be_lost_and_only_a_witness_without_a_disk_is_replaced() {
 }
 
 #[test]
+fn the_error_reports_lost_data_if_only_a_learner_has_what_the_witness_has_seen() {
+    Sim::test(|sim| {
+        two_and_a_witness(sim, &Spec::default());
+        let entry = Entry::Joins { via: vec![1, 2], is_voter: false };
+        sim.start(sim.install(Spec { entry, ..Spec::default() }));
+        sim.until("the learner follows", || status(sim, 4).commit.0 > 0);
+        hand_to(sim, 2);
+        sim.kill(1);
+        leader_with(sim, 1);
+        set(sim, "key", "value");
+        sim.sleep(SECOND);
+        sim.kill(2);
+        sim.wipe(2);
+        [1, 2].into_iter().for_each(|id| sim.start(id));
+        sim.sleep(10 * SECOND);
+        let error = sim.client(&[1, 4]).change(&Change::new().delete("key")).unwrap_err();
+        assert!(error.to_string().contains(&Cause::Halted.to_string()), "{error}");
+    });
+}
+
+#[test]
 fn no_empty_cluster_forms_after_a_power_cut_if_both_servers_lack_their_directories() {
     Sim::test(|sim| {
         two_and_a_witness(sim, &Spec::default());

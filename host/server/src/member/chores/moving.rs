@@ -92,8 +92,10 @@ impl Moving {
     }
 
     /// Compares this member's address with the configuration's from time to time. A leader also records
-    /// where it hears witnesses, and members that have stated no address. Returns whether this member
-    /// has reported a move of its own.
+    /// where it hears witnesses, and members that have stated no address.
+    ///
+    /// If this member has moved, returns the witnesses to send a [`hello`]: they have no member list,
+    /// and hear only the leader.
     pub fn update<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
@@ -101,7 +103,7 @@ impl Moving {
         contacts: &Contacts,
         network: &dyn Network,
         now: Ticks,
-    ) -> bool {
+    ) -> Option<Vec<(NodeId, SocketAddr)>> {
         self.note_placement(node, network);
         let mut has_moved = false;
         if now >= self.look_at {
@@ -119,7 +121,9 @@ impl Moving {
             self.own.rename(found);
         }
         self.report.poll();
-        has_moved
+        let witnesses = node.raft().configuration().members.iter().filter(|it| it.is_witness());
+        let places = witnesses.filter_map(|it| Some((it.member.id, place(&it.address)?)));
+        has_moved.then(|| places.collect())
     }
 
     /// Checks an operator's address as soon as it is listed, so that even an early move is noticed.
