@@ -334,6 +334,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             self.sends = self.sends.with(self.followers.without(self.quorums.peers()));
             if !is_settled {
                 self.advance_configuration();
+                // The quorum may have shrunk to those who have already confirmed the round.
+                self.maybe_finish_round();
             }
             self.start_read_round();
         }

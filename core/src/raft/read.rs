@@ -260,7 +260,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    fn maybe_finish_round(&mut self) {
+    pub(super) fn maybe_finish_round(&mut self) {
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(round) = leader.round else { return };
         if !self.quorums.has_quorum(round.confirmed) {

@@ -72,3 +72,19 @@ fn a_new_leader_completes_a_committed_change_once_its_first_entry_is_committed()
     bench.beats();
     assert!(!bench.raft.configuration().is_joint());
 }
+
+/// No reply will come that could finish the round.
+#[test]
+fn a_read_in_progress_finishes_when_the_leader_becomes_the_only_voter() {
+    let mut bench = Bench::of(2, 1, None, &[1]);
+    bench.lead();
+    bench.raft.change(&[Change::Remove(ONE)]).unwrap();
+    let joint = bench.drive();
+    let read = bench.raft.read().unwrap();
+    bench.drive();
+    assert_eq!(bench.read_end(read), None);
+    bench.accepts(&joint, ONE);
+    bench.drive();
+    assert!(!bench.raft.is_changing());
+    assert_eq!(bench.read_end(read), Some(true));
+}
