@@ -80,12 +80,13 @@ impl Cause {
         };
         let is_behind = newest(true) > newest(false);
         let is_current = |status: &Status| Some(status.last) >= newest(true);
-        let may_lead = |status: &Status| {
-            let is_voter = |it: &Member| it.member == status.member && it.part.is_in_new_half();
-            !is_witness(status) && is_current(status) && members.iter().any(is_voter)
+        // A silent server may be up to date too.
+        let may_lead = |member: &Member| {
+            let status = statuses.iter().find(|it| it.member.id == member.member.id);
+            !member.is_witness() && member.part.is_in_new_half() && status.is_none_or(is_current)
         };
         // A server behind a witness is hopeless too, but only until a newer one leads.
-        let may_catch_up = is_behind || statuses.iter().any(may_lead);
+        let may_catch_up = is_behind || members.iter().any(may_lead);
         let is_lost = |it: &Status| {
             is(it, &[Condition::Halted]) && it.contradicted_by().is_none()
                 || is(it, &[Condition::Hopeless]) && (is_current(it) || !may_catch_up)
