@@ -14,6 +14,8 @@ INSTRUCTION = re.compile(r"^ *([0-9a-f]+):\t(\S+)(?:\t(.*))?$")
 TARGET = re.compile(r"([0-9a-f]+) <")
 REGISTERS = re.compile(r"\{(.*)\}")
 IMMEDIATE = re.compile(r"#(-?\d+)")
+# In an IT block, calls have a condition too.
+CONDITION = "(eq|ne|cs|cc|mi|pl|vs|vc|hi|ls|ge|lt|gt|le|al)?"
 
 
 # Panics of the measuring program are not followed, since they end it.
@@ -63,12 +65,12 @@ def step(function: Function, operation: str, operands: str) -> None:
         function.frame += int(IMMEDIATE.search(operands)[1])
     elif operation in ("str", "strd") and (match := re.search(r"\[sp, #-(\d+)\]!", operands)):
         function.frame += int(match[1])
-    elif re.fullmatch(r"bl|b|b(eq|ne|cs|cc|mi|pl|vs|vc|hi|ls|ge|lt|gt|le|al)|cbn?z", operation):
+    elif re.fullmatch(f"bl?{CONDITION}|cbn?z", operation):
         match = TARGET.search(operands)
         # A branch to its own start is a loop, not a call.
-        if match and (operation == "bl" or int(match[1], 16) != function.address):
+        if match and (re.fullmatch(f"bl{CONDITION}", operation) or int(match[1], 16) != function.address):
             function.callees.add(int(match[1], 16))
-    elif operation == "blx" or (operation == "bx" and operands != "lr"):
+    elif re.fullmatch(f"blx{CONDITION}", operation) or (re.fullmatch(f"bx{CONDITION}", operation) and operands != "lr"):
         function.calls_registers = True
     elif re.match(r"(mov|add|ldr|pop).*", operation) and operands.startswith("sp,"):
         if operation not in ("add", "addw", "add.w"):
