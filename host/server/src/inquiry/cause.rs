@@ -80,13 +80,12 @@ impl Cause {
         };
         let is_behind = newest(true) > newest(false);
         let is_current = |status: &Status| Some(status.last) >= newest(true);
-        // A silent server may be up to date too.
-        let may_lead = |member: &Member| {
-            let status = statuses.iter().find(|it| it.member.id == member.member.id);
-            !member.is_witness() && member.part.is_in_new_half() && status.is_none_or(is_current)
-        };
+        let votes = |part: Part| part.is_in_new_half() || part.is_in_old_half();
+        let servers = || members.iter().filter(|it| !it.is_witness() && votes(it.part));
+        let answers =
+            || servers().map(|it| statuses.iter().find(|of| of.member.id == it.member.id));
         // A server behind a witness is hopeless too, but only until a newer one leads.
-        let may_catch_up = is_behind || members.iter().any(may_lead);
+        let may_catch_up = is_behind || answers().any(|it| it.is_none_or(is_current));
         let is_lost = |it: &Status| {
             is(it, &[Condition::Halted]) && it.contradicted_by().is_none()
                 || is(it, &[Condition::Hopeless]) && (is_current(it) || !may_catch_up)
@@ -109,9 +108,9 @@ impl Cause {
         if let Some(cause) = Self::no_majority(members, is_silent) {
             return Some(cause);
         }
-        let servers = members.iter().filter(|member| !member.is_witness());
-        let waits_for: Vec<_> = servers.filter(is_silent).map(|it| it.member.id).collect();
-        if !is_led && !waits_for.is_empty() && is_behind {
+        let waits_for: Vec<_> = servers().filter(is_silent).map(|it| it.member.id).collect();
+        let is_outdated = newest(true).is_some() && !answers().flatten().any(is_current);
+        if !is_led && !waits_for.is_empty() && is_outdated {
             return Some(Self::OutOfDate { waits_for });
         }
         // If nothing else explains the lack of a leader, such a member is missing too.

@@ -44,7 +44,7 @@ fn each_member_may_be_lost_and_only_a_witness_without_a_disk_is_replaced() {
 }
 
 #[test]
-fn the_error_reports_lost_data_if_only_a_learner_has_what_the_witness_has_seen() {
+fn a_learner_that_is_up_to_date_does_not_hide_why_no_server_can_lead() {
     Sim::test(|sim| {
         two_and_a_witness(sim, &Spec::default());
         let entry = Entry::Joins { via: vec![1, 2], is_voter: false };
@@ -56,11 +56,18 @@ fn the_error_reports_lost_data_if_only_a_learner_has_what_the_witness_has_seen()
         set(sim, "key", "value");
         sim.sleep(SECOND);
         sim.kill(2);
+        let expect = |cause: Cause| {
+            sim.sleep(10 * SECOND);
+            let error = sim.client(&[1]).change(&Change::new().delete("key")).unwrap_err();
+            assert!(error.to_string().contains(&format!("({cause})")), "{error}");
+        };
+        sim.start(1);
+        expect(Cause::OutOfDate { waits_for: vec![NodeId(2)] });
+        sim.kill(4);
+        expect(Cause::OutOfDate { waits_for: vec![NodeId(2)] });
         sim.wipe(2);
-        [1, 2].into_iter().for_each(|id| sim.start(id));
-        sim.sleep(10 * SECOND);
-        let error = sim.client(&[1, 4]).change(&Change::new().delete("key")).unwrap_err();
-        assert!(error.to_string().contains(&Cause::Halted.to_string()), "{error}");
+        [2, 4].into_iter().for_each(|id| sim.start(id));
+        expect(Cause::Halted);
     });
 }
 
