@@ -38,7 +38,8 @@ class Writer:
         # The other keys are overwritten in the next lap, which would hide a lost write.
         self.machine.write("/root/txn", "".join(lines) + f"set done/{self.written} yes\n")
         began = time.monotonic()
-        done(self.machine, "sh", "-c", "/root/coracle client txn </root/txn")
+        ran = self.machine.run("sh", "-c", "/root/coracle client txn </root/txn")
+        want(ran.returncode == 0, f"a write has failed at {time.strftime('%T')}: {ran.stderr}")
         self.longest_wait = max(self.longest_wait, time.monotonic() - began)
         self.written += 1
 
