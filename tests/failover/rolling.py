@@ -38,10 +38,15 @@ class Writer:
         # The other keys are overwritten in the next lap, which would hide a lost write.
         self.machine.write("/root/txn", "".join(lines) + f"set done/{self.written} yes\n")
         began = time.monotonic()
-        ran = self.machine.run("sh", "-c", "/root/coracle client txn </root/txn")
+        # A leader of 0.1.1 stalls its clients while a server catches up.
+        ran = self.machine.run("sh", "-c", "/root/coracle client --timeout 60s txn </root/txn", seconds=90)
         want(ran.returncode == 0, f"a write has failed at {time.strftime('%T')}: {ran.stderr}")
         self.longest_wait = max(self.longest_wait, time.monotonic() - began)
         self.written += 1
+
+    def take_longest_wait(self) -> str:
+        wait, self.longest_wait = self.longest_wait, 0.0
+        return f"the longest write took {wait:.2f} s"
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -80,13 +85,15 @@ def rolling(it: Shop, megabytes: int) -> None:
         writer.write()
     print(f"{version(it.machines[0])} has {megabytes} MB in {writer.blocks * BLOCK_KEYS} keys", flush=True)
 
+    with writer.running():
+        restart_unchanged(it, writer)
     it.is_asking.set()
     for package in (PACKAGE, EARLIER):
-        before, writer.longest_wait = writer.written, 0.0
+        before = writer.written
         with writer.running():
-            replace_nodes(it, package)
+            replace_nodes(it, package, writer)
             restart_agents(it)
-        print(f"{writer.written - before} transactions; the longest took {writer.longest_wait:.2f} s", flush=True)
+        print(f"{writer.written - before} transactions were acknowledged meanwhile", flush=True)
         check_each_server(it, writer)
 
     # The units that the later agents have written must work with the earlier program.
@@ -100,7 +107,17 @@ def rolling(it: Shop, megabytes: int) -> None:
     print("after a power failure of both servers, the services run and the store is whole")
 
 
-def replace_nodes(it: Shop, package: str) -> None:
+def restart_unchanged(it: Shop, writer: Writer) -> None:
+    """Shows what a restart costs the clients of the earlier release alone."""
+    for server in it.servers:
+        writer.take_longest_wait()
+        done(server, "systemctl", "restart", "coracle")
+        await_health(it)
+        time.sleep(2)
+        print(f"{name(server)} restarts with {version(server)}; {writer.take_longest_wait()}", flush=True)
+
+
+def replace_nodes(it: Shop, package: str, writer: Writer) -> None:
     """Follows docs/operate/upgrading.md. The services must keep running."""
 
     def running() -> list[int]:
@@ -109,15 +126,15 @@ def replace_nodes(it: Shop, package: str) -> None:
     holder, standby = it.settle()
     before = running()
     for machine in (standby, it.machines[2], holder):
-        old, node, began = version(machine), processes(machine, "coracle node"), time.monotonic()
+        old, node = version(machine), processes(machine, "coracle node")
         done(machine, "sh", "-c", f"dpkg --install {package}")
         want(version(machine) != old, f"{name(machine)} still has {old}")
         want(processes(machine, "coracle node") not in ([], node), "the node was not restarted")
         await_health(it)
-        print(f"{name(machine)} runs {version(machine)} after {time.monotonic() - began:.0f} s", flush=True)
         # The mixed cluster works for a while, and a lock that is not renewed expires.
         time.sleep(10)
         want(running() == before, f"replacing the node of {name(machine)} has stopped a service")
+        print(f"{name(machine)} runs {version(machine)}; {writer.take_longest_wait()}", flush=True)
 
 
 def restart_agents(it: Shop) -> None:
