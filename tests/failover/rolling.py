@@ -16,6 +16,8 @@ from shop import EARLIER, PACKAGE, RESOURCES, Shop, done, name, processes
 VALUE_BYTES = 6000
 # One transaction sets this many keys.
 BLOCK_KEYS = 50
+# Seconds between transactions. At full speed, a server may never catch up with a leader of 0.1.1.
+PAUSE = 0.15
 
 
 class Writer:
@@ -53,7 +55,7 @@ class Writer:
         is_over = threading.Event()
 
         def keep_writing() -> None:
-            while not is_over.is_set():
+            while not is_over.wait(PAUSE):
                 self.write()
 
         with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -85,11 +87,9 @@ def rolling(it: Shop, megabytes: int) -> None:
         writer.write()
     print(f"{version(it.machines[0])} has {megabytes} MB in {writer.blocks * BLOCK_KEYS} keys", flush=True)
 
-    with writer.running():
-        restart_unchanged(it, writer)
     it.is_asking.set()
     for package in (PACKAGE, EARLIER):
-        before = writer.written
+        before, writer.longest_wait = writer.written, 0.0
         with writer.running():
             replace_nodes(it, package, writer)
             restart_agents(it)
@@ -105,16 +105,6 @@ def rolling(it: Shop, megabytes: int) -> None:
     await_health(it)
     writer.check()
     print("after a power failure of both servers, the services run and the store is whole")
-
-
-def restart_unchanged(it: Shop, writer: Writer) -> None:
-    """Shows what a restart costs the clients of the earlier release alone."""
-    for server in it.servers:
-        writer.take_longest_wait()
-        done(server, "systemctl", "restart", "coracle")
-        await_health(it)
-        time.sleep(2)
-        print(f"{name(server)} restarts with {version(server)}; {writer.take_longest_wait()}", flush=True)
 
 
 def replace_nodes(it: Shop, package: str, writer: Writer) -> None:
