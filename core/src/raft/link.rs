@@ -78,6 +78,8 @@ pub(crate) enum PendingReply {
     Matched {
         echo: u64,
         awaited_index: Index,
+        /// An earlier append to answer first, because its retransmission has arrived; or zero.
+        original: u64,
     },
     Mismatch {
         echo: u64,
@@ -128,7 +130,9 @@ impl PendingReply {
             Self::Vote(VoteDecision { request_term, granted }) => {
                 [5, request_term.0, granted.into(), 0, 0, 0]
             }
-            Self::Matched { echo, awaited_index } => [6, echo, awaited_index.0, 0, 0, 0],
+            Self::Matched { echo, awaited_index, original } => {
+                [6, echo, awaited_index.0, original, 0, 0]
+            }
             Self::Mismatch { echo, hint } => [7, echo, hint.term.0, hint.index.0, 0, 0],
             Self::Stale { echo } => [8, echo, 0, 0, 0, 0],
             Self::Read { echo, nonce, index } => [9, echo, nonce.0, index.0, 0, 0],

@@ -152,13 +152,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
             PendingReply::PreVote(request) => Message::PreVoteReply(vote(request)),
             PendingReply::Vote(request) => Message::VoteReply(vote(request)),
-            PendingReply::Matched { echo, .. } => {
+            PendingReply::Matched { echo, original, .. } => {
                 // Figure 2: entries are stored before they are acknowledged.
                 let appended = self.matched_with_leader();
                 let durable = self.durability.durable_last();
-                if appended > durable {
-                    // The rest is acknowledged once it is durable.
-                    let rest = PendingReply::Matched { echo, awaited_index: appended };
+                if original != 0 || appended > durable {
+                    // The retransmission is answered next, and the rest once it is durable.
+                    let awaited_index = if original == 0 { appended } else { Index::ZERO };
+                    let rest = PendingReply::Matched { echo, awaited_index, original: 0 };
                     self.queue_reply(peer, rest);
                 }
                 let matched = appended.min(durable);
@@ -168,7 +169,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 } else {
                     AppendOutcome::Matched(matched)
                 };
-                let reply = append(echo, outcome);
+                let reply = append(if original == 0 { echo } else { original }, outcome);
                 return self.seal_append_reply(peer, &reply, buffer);
             }
             PendingReply::Mismatch { echo, hint } => {

@@ -64,6 +64,8 @@ pub(super) enum PendingReply {
     Vote(VoteDecision),
     Matched {
         echo: u64,
+        /// An earlier append to answer first, because its retransmission has arrived; or zero.
+        original: u64,
     },
     Stale {
         echo: u64,

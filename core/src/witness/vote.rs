@@ -85,12 +85,19 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         // the leader repeats them.
         let may_wait = append.prev.term == self.seen.term;
         let is_due = !may_wait || self.now.since(self.taken_at) >= self.pause;
-        if self.voter().should_record(append.prev) && is_due {
+        let is_new = self.voter().should_record(append.prev);
+        if is_new && is_due {
             self.seen = append.prev;
             self.taken_at = self.now;
             self.record = Progress::Changed;
         }
-        self.queue_reply(place, PendingReply::Matched { echo: number });
+        // Without a reply to the original, the leader would take our pause for a loss.
+        let original = match self.servers.get(place).and_then(|server| server.pending) {
+            Some(PendingReply::Matched { echo, original: 0 }) if !is_new && echo < number => echo,
+            Some(PendingReply::Matched { original, .. }) => original,
+            Some(_) | None => 0,
+        };
+        self.queue_reply(place, PendingReply::Matched { echo: number, original });
         Ok(())
     }
 

@@ -122,11 +122,14 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
                 let reply = BootReply { epoch, accepted };
                 return self.seal(route, Kind::BootReply, buffer, |writer| writer.postcard(&reply));
             }
-            PendingReply::Matched { echo } => {
+            PendingReply::Matched { echo, original } => {
+                if original != 0 {
+                    self.queue_reply(place, PendingReply::Matched { echo, original: 0 });
+                }
                 let matched = self.voter().acknowledged();
                 return self.write_append_reply(
                     inside,
-                    echo,
+                    if original == 0 { echo } else { original },
                     AppendOutcome::Matched(matched),
                     buffer,
                 );

@@ -4,6 +4,7 @@
 mod commands;
 mod leaders;
 mod members;
+mod pauses;
 mod setup;
 mod witnesses;
 

@@ -70,9 +70,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if matched > matched_before && !append.run.is_empty() {
             // Acknowledge the new entries once they are durable.
             self.queue_ack(peer, number, matched);
-        } else if !append.run.is_empty() || !self.has_pending_rejection(peer) {
-            // Answer a heartbeat or a retransmission at once, with what is durable so far.
-            // Otherwise a slow disk would make us look dead.
+        } else if !append.run.is_empty() {
+            self.on_retransmission(peer, number);
+        } else if !self.has_pending_rejection(peer) {
+            // Answer a heartbeat at once, with what is durable so far. Otherwise a slow disk would
+            // make us look dead.
             self.queue_ack(peer, number, Index::ZERO);
         }
     }
@@ -98,13 +100,26 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(in crate::raft) fn queue_ack(&mut self, peer: usize, echo: u64, awaited_index: Index) {
         let waiting = self.links.get(peer).and_then(|link| link.pending_reply);
-        let awaited_index = match waiting {
-            Some(PendingReply::Matched { awaited_index: earlier, .. }) => {
-                awaited_index.min(earlier)
+        let (awaited_index, original) = match waiting {
+            Some(PendingReply::Matched { awaited_index: earlier, original, .. }) => {
+                (awaited_index.min(earlier), original)
             }
-            Some(_) | None => awaited_index,
+            Some(_) | None => (awaited_index, 0),
         };
-        self.queue_reply(peer, PendingReply::Matched { echo, awaited_index });
+        self.queue_reply(peer, PendingReply::Matched { echo, awaited_index, original });
+    }
+
+    /// Answers a retransmission at once, like a heartbeat. If the append before it is unanswered,
+    /// that gets a reply of its own, or the leader would take our pause for a loss.
+    #[cold]
+    pub(super) fn on_retransmission(&mut self, peer: usize, number: u64) {
+        let waiting = self.links.get_mut(peer).and_then(|link| link.pending_reply.as_mut());
+        if let Some(PendingReply::Matched { echo, original: original @ 0, .. }) = waiting
+            && *echo < number
+        {
+            *original = *echo;
+        }
+        self.queue_ack(peer, number, Index::ZERO);
     }
 
     /// Accepts `peer` as this term's leader. Returns false if the term has another leader, which

@@ -6,6 +6,7 @@ use rand_core::Rng;
 
 use super::bursts::Bursts;
 use super::progress::{Probe, Progress};
+use super::retransmission::lossy_until;
 use super::timer::TimeoutBounds;
 use crate::log::Memory;
 use crate::message::{AppendOutcome, AppendReply};
@@ -148,7 +149,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let last = self.log.last().index;
         let now = self.now;
         let is_rejected = matches!(reply.outcome, AppendOutcome::Mismatch(_));
-        let lossy_until = if is_rejected { self.lossy_until() } else { now };
+        let after_loss =
+            || lossy_until(now, self.options.timing.heartbeat, self.latency.round_trip());
         let (Role::Leader(leader), Some(link)) = (&mut self.role, self.links.get(peer)) else {
             return self.count_stale();
         };
@@ -164,7 +166,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         // Any reply shows that the follower is alive, and tells us about the path to it.
         progress.heard_at = now;
         progress.timer.on_reply(reply.echo, now, &self.options.timing);
-        progress.detect_spurious_timeout(reply.echo);
+        if progress.confirms_loss(reply.echo) {
+            progress.lossy_until = after_loss();
+        }
         if progress.path.unconfirmed != 0 {
             progress.path.on_reply(reply.echo, is_rejected);
         }
@@ -201,7 +205,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
             // Failure: lower `nextIndex` and retry, unless we have done so since that append.
             AppendOutcome::Mismatch(hint) if reply.echo > progress.resent_after => {
-                progress.lossy_until = lossy_until;
+                progress.lossy_until = after_loss();
                 progress.timed_out_number = 0;
                 self.on_mismatch(peer, reply.echo, hint);
             }

@@ -42,8 +42,8 @@ pub(crate) struct Progress {
     pub(crate) timer: RetransmissionTimer,
     /// Until then every datagram repeats the previous run, because a loss was seen.
     pub(crate) lossy_until: Ticks,
-    /// The last datagram before a timeout, if that timeout is the only sign of loss; otherwise
-    /// zero. A reply to it shows that the timeout was spurious.
+    /// The last datagram before a timeout whose cause is not known yet; otherwise zero. A reply to
+    /// it shows that the follower had only paused.
     pub(crate) timed_out_number: u64,
     pub(crate) write_delay: WriteDelay,
     /// When it was last heard in this term.
@@ -117,11 +117,10 @@ impl Progress {
     }
 
     /// Records a timeout. Datagrams up to `number` may have been lost.
-    pub(crate) fn suspect_loss(&mut self, number: u64, now: Ticks, until: Ticks) {
-        if now >= self.lossy_until {
+    pub(crate) const fn suspect_loss(&mut self, number: u64) {
+        if self.timed_out_number == 0 {
             self.timed_out_number = number;
         }
-        self.lossy_until = until;
         self.write_delay.on_retransmission(number.saturating_add(1));
     }
 
@@ -135,15 +134,14 @@ impl Progress {
         self.write_delay.on_progress(echo, matched.next() == self.next, timeout, timing.heartbeat);
     }
 
-    /// Handles a reply to datagram `echo`, which may show that a timeout was spurious.
+    /// Handles a reply to datagram `echo`, and returns whether it shows that a timeout was caused
+    /// by loss. A follower that has received the original answers that before any retransmission.
     #[inline]
-    pub(crate) fn detect_spurious_timeout(&mut self, echo: u64) {
-        if self.timed_out_number != 0 && echo >= self.timed_out_number {
-            if echo == self.timed_out_number {
-                self.lossy_until = Ticks(0);
-            }
-            self.timed_out_number = 0;
+    pub(crate) const fn confirms_loss(&mut self, echo: u64) -> bool {
+        if self.timed_out_number == 0 || echo < self.timed_out_number {
+            return false;
         }
+        core::mem::replace(&mut self.timed_out_number, 0) != echo
     }
 
     /// The current bounds of its retransmission timeout.

@@ -21,7 +21,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Queues due heartbeats and retransmissions.
     pub(in crate::raft) fn on_replication_timer(&mut self) {
         let now = self.now;
-        let lossy_until = self.lossy_until();
         let heartbeat = self.options.timing.heartbeat;
         let Role::Leader(leader) = &mut self.role else { return };
         let is_heartbeat = now >= leader.heartbeat_at;
@@ -66,7 +65,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
             if progress.has_in_flight() {
                 count(&mut self.counters.retransmissions);
-                progress.suspect_loss(link.number, now, lossy_until);
+                progress.suspect_loss(link.number);
                 progress.retransmit();
             } else if progress.probe == Probe::Sent {
                 progress.probe = Probe::Ready;
@@ -90,17 +89,17 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Until when datagrams repeat the previous run, after a loss now.
-    pub(in crate::raft) fn lossy_until(&self) -> Ticks {
-        let heartbeats = self.options.timing.heartbeat.times(LOSSY_HEARTBEATS);
-        self.now.plus(heartbeats.max(self.latency.round_trip().times(LOSSY_ROUND_TRIPS)))
-    }
-
     /// The bounds of the retransmission timeout for appends and chunks.
     #[inline]
     pub(in crate::raft) fn timeout_bounds(&self) -> TimeoutBounds {
         TimeoutBounds::new(&self.options.timing, self.latency.round_trip())
     }
+}
+
+/// Until when datagrams repeat the previous run, after a loss at `now`.
+#[cold]
+pub(super) fn lossy_until(now: Ticks, heartbeat: Ticks, round_trip: Ticks) -> Ticks {
+    now.plus(heartbeat.times(LOSSY_HEARTBEATS).max(round_trip.times(LOSSY_ROUND_TRIPS)))
 }
 
 /// After a loss, each datagram repeats the previous run for this many heartbeats or round

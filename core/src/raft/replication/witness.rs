@@ -64,8 +64,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if let Role::Follower(follower) = &mut self.role {
             follower.matched = matched;
         }
-        // A heartbeat is answered at once, so that a slow disk does not look like a dead witness.
-        self.queue_ack(peer, number, if has_advanced { matched } else { Index::ZERO });
+        if has_advanced {
+            self.queue_ack(peer, number, matched);
+        } else {
+            // A heartbeat looks the same. A slow disk must not look like a dead witness.
+            self.on_retransmission(peer, number);
+        }
     }
 }
 

@@ -299,7 +299,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         self.queue_reply(
             incoming.peer,
-            PendingReply::Matched { echo: incoming.echo, awaited_index: Index::ZERO },
+            PendingReply::Matched { echo: incoming.echo, awaited_index: Index::ZERO, original: 0 },
         );
         self.check_invariants();
     }

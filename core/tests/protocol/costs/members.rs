@@ -11,7 +11,7 @@ use crate::support::network::{BAD, CALM, FAR, LOSSY, NARROW, SHUFFLED};
 fn one_after_the_other() {
     let cases = [
         ("calm", CALM, [1184, 245, 7907]),
-        ("with loss", LOSSY, [1585, 357, 10_382]),
+        ("with loss", LOSSY, [1503, 328, 10_107]),
         ("with much loss", BAD, [2511, 465, 19_687]),
         ("far away", FAR, [1619, 265, 13_226]),
         ("shuffled", SHUFFLED, [1511, 351, 8615]),

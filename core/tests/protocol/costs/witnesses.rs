@@ -12,7 +12,7 @@ fn commands() {
         ("one by one", load(200, 1, CALM), [2040, 78, 500]),
         ("together", load(2000, 40, CALM), [580, 265, 250]),
         ("together, with loss", load(2000, 40, LOSSY), [771, 334, 250]),
-        ("together, with much loss", load(500, 40, BAD), [318, 118, 400]),
+        ("together, with much loss", load(500, 40, BAD), [318, 119, 400]),
         ("together, far away", load(2000, 40, FAR), [1775, 361, 12_874]),
     ];
     keep_to_budgets(&cases, |load, seed| {
