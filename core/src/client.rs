@@ -237,6 +237,16 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         self.opens_without_copies = true;
     }
 
+    /// Marks the next session as one of the many that a member opens for its own commands. While
+    /// other clients use at most half of the table, a leader evicts such sessions instead of theirs.
+    /// Does nothing during an operation or a session.
+    #[cfg(feature = "alloc")]
+    pub const fn belong_to_member(&mut self) {
+        if self.session.is_none() && self.is_idle() {
+            self.id = self.id.for_member();
+        }
+    }
+
     /// Advances time by `elapsed` ticks. A request that timed out is retried at another server.
     pub fn tick(&mut self, elapsed: Ticks) {
         self.now = self.now.plus(elapsed);

@@ -429,7 +429,7 @@ pub mod node_setup {
     pub use crate::configuration::MIN_DATAGRAM;
     pub use crate::log::{Array, Buffers, MIN_LOG_BYTES, MIN_LOG_SLOTS, Memory, Slot};
     #[cfg(feature = "alloc")]
-    pub use crate::node::{LONG_LEVEL, LongLimits, LongReadiness};
+    pub use crate::node::{LONG_LEVEL, LongLimits, LongReadiness, OpenSession};
     pub use crate::node::{RaftOf, RetireError, TableLimits};
     pub use crate::options::{Lease, SetupError};
     pub use crate::raft::{RecoverError, ResumeError, Saved, Setup};

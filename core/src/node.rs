@@ -9,6 +9,8 @@ mod backlog;
 mod caller;
 mod command;
 mod copies;
+#[cfg(feature = "alloc")]
+mod eviction;
 mod image;
 mod levels;
 #[cfg(feature = "alloc")]
@@ -28,6 +30,8 @@ mod take;
 
 pub use caller::Caller;
 pub use command::Content as CommandContent;
+#[cfg(feature = "alloc")]
+pub use eviction::OpenSession;
 pub use image::RetireError;
 #[cfg(feature = "alloc")]
 pub use long::{LONG_LEVEL, LongLimits, LongReadiness};

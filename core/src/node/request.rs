@@ -84,6 +84,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 
     fn on_open(&mut self, requester: &Requester<P::Address>, padding: &[u8]) -> Work<P> {
+        #[cfg(feature = "alloc")]
+        if let Err(error) = self.protect_sessions() {
+            return self.proposed(Err(error), None);
+        }
         let most = u64::try_from(self.sessions.max_len()).unwrap_or(u64::MAX);
         let content = Content::Open(requester.client, most);
         let is_exempt = || PaddingHint::read(padding) == PaddingHint::WithoutCopies;

@@ -186,6 +186,15 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
         copy
     }
 
+    /// The open sessions, by ascending id.
+    pub(super) fn iter(&self) -> impl Iterator<Item = super::OpenSession> {
+        self.open.iter().map(|&Session { id, client, used, .. }| super::OpenSession {
+            id,
+            client,
+            used,
+        })
+    }
+
     /// The sequence number of the session's retained response.
     pub(super) fn sequence(&self, id: SessionId) -> Option<u64> {
         self.open.get(self.position_of(id)?)?.last.as_ref().map(|last| last.sequence)

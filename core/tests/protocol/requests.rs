@@ -3,6 +3,8 @@
 mod acknowledgements;
 mod callers;
 #[cfg(feature = "alloc")]
+mod eviction;
+#[cfg(feature = "alloc")]
 mod long;
 #[cfg(feature = "alloc")]
 mod long_admission;

@@ -109,7 +109,7 @@ impl<M: ThreadMachine> Handle<M> {
 
     /// Like [`command`](Self::command), but returns at once.
     ///
-    /// The commands of a handle and its clones are applied in call order, with up to 64 in flight. The
+    /// The commands of a handle and its clones are applied in call order, with many in flight. The
     /// exceptions are a command that has timed out, which may take effect later, and a leader that is an
     /// older version or a board.
     pub fn begin_command(&self, command: &M::Command<'_>) -> Pending<M::Response> {

@@ -260,7 +260,7 @@ impl<M: ThreadMachine> Member<M> {
     /// When the storage has failed.
     pub fn tell_time(&mut self, now: Ticks) -> io::Result<()> {
         self.set_time(now);
-        self.commands.tell_time(now, self.node.raft().leader());
+        self.commands.tell_time(now, self.node.raft().applied(), self.node.raft().leader());
         self.reads.tell_time(now, &self.node);
         let News { durable, saved, .. } = self.node.storage_mut().take_news()?;
         if let Some(receipt) = durable {

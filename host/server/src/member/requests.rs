@@ -4,6 +4,7 @@ pub mod commands;
 pub mod downloads;
 pub mod forward;
 pub mod reads;
+mod share;
 pub mod uploads;
 pub mod waiting;
 

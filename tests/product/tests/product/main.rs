@@ -24,6 +24,7 @@ mod restarts;
 mod restoring;
 mod seeds;
 mod services;
+mod sessions;
 mod slow_disks;
 mod snapshots;
 mod steady;

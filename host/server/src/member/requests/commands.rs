@@ -8,9 +8,13 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use coracle::{ClientEvent, ClientId, Epoch, Fate, NodeId, Outcome, StateMachine, Ticket, Ticks};
+use coracle::{
+    ClientEvent, ClientId, Epoch, Fate, Index, NodeId, OpenSession, Outcome, StateMachine, Ticket,
+    Ticks,
+};
 use rand_chacha::ChaCha8Rng;
 
+use super::share::{FLOOR, Share};
 use crate::address::server;
 use crate::failure::reason::Opening;
 use crate::failure::{Effect, Failure, not_started};
@@ -32,6 +36,11 @@ pub struct Commands {
     progress_at: Ticks,
     /// The commands in flight, in the order in which they started.
     running: Vec<Running>,
+    /// How many of them came from the first queue.
+    slow: usize,
+    /// The place of the command that got the last reply. The next reply is usually for its neighbour.
+    answered: usize,
+    share: Share,
     /// Clients between two commands, the most recently used last.
     idle: Vec<LongClient>,
     /// Ordered and long commands, which may use only half of the sessions, and all others.
@@ -64,6 +73,9 @@ impl Commands {
             now: Ticks(0),
             progress_at: Ticks(0),
             running: Vec::new(),
+            slow: 0,
+            answered: 0,
+            share: Share::new(),
             idle: Vec::new(),
             queues: [VecDeque::new(), VecDeque::new()],
         }
@@ -83,7 +95,8 @@ impl Commands {
 
     /// Advances the clock, and fails the commands that have taken too long.
     #[inline]
-    pub fn tell_time(&mut self, now: Ticks, leader: Option<NodeId>) {
+    pub fn tell_time(&mut self, now: Ticks, applied: Index, leader: Option<NodeId>) {
+        self.share.tell_time(now, applied);
         let elapsed = now.since(self.now);
         self.now = now;
         if !self.is_idle() {
@@ -116,6 +129,7 @@ impl Commands {
                 }
             };
             (caller.done)(ending);
+            self.slow -= usize::from(running.queue == 0);
             false
         });
         for queue in &mut self.queues {
@@ -141,9 +155,13 @@ impl Commands {
 
     /// Takes a reply. Returns whether it is for one of these clients.
     pub fn receive(&mut self, client: ClientId, from: SocketAddr, datagram: &[u8]) -> bool {
-        let Some(running) = self.running.iter_mut().find(|it| it.client.id() == client) else {
+        let from_last = self.answered.min(self.running.len());
+        let mut places = (from_last..self.running.len()).chain(0..from_last);
+        let Some(place) = places.find(|place| self.running[*place].client.id() == client) else {
             return self.idle.iter().any(|idle| idle.id() == client);
         };
+        self.answered = place;
+        let running = &mut self.running[place];
         if let Err(error) = running.client.receive(from, datagram) {
             log::debug!("a datagram from {from} was dropped: {error:?}");
         }
@@ -170,6 +188,10 @@ impl Commands {
         };
         self.poll_running(0, send);
         let started = self.running.len();
+        if self.queues.iter().any(|queue| !queue.is_empty()) && self.share.is_stale(self.now, node)
+        {
+            self.count_sessions(node);
+        }
         for queue in 0..2 {
             while !self.queues[queue].is_empty() && self.has_session_for(queue) {
                 // A command in a session that has ended would fail with an unknown outcome.
@@ -183,11 +205,34 @@ impl Commands {
     }
 
     fn has_session_for(&self, queue: usize) -> bool {
-        let running = self.running.len();
-        running < SESSIONS / 2
-            || running < SESSIONS
-                && (queue == 1
-                    || self.running.iter().filter(|it| it.queue == 0).count() < SESSIONS / 2)
+        let limit = self.share.limit();
+        self.running.len() < limit && (queue == 1 || self.slow < limit / 2)
+    }
+
+    #[cold]
+    fn count_sessions<M: StateMachine>(&mut self, node: &HostNode<M>) {
+        let clients = self.running.iter().map(|running| &running.client).chain(&self.idle);
+        let mut own: Vec<ClientId> = clients.map(|client| client.id()).collect();
+        own.sort_unstable();
+        self.share.count(self.now, node, |client| own.binary_search(&client).is_ok());
+        let capacity = node.session_limit();
+        if self.idle.len() > FLOOR && node.session_count() > capacity / 2 {
+            self.drop_endangered(node.sessions_after_log(), capacity);
+        }
+    }
+
+    /// Drops the idle clients whose sessions the other members could evict at any moment, since a
+    /// command in one might end with an unknown outcome. The last few stay, or a light load would
+    /// open a session for each command.
+    fn drop_endangered(&mut self, mut sessions: Vec<OpenSession>, capacity: usize) {
+        sessions.sort_unstable_by_key(|session| session.used);
+        sessions.truncate(sessions.len().saturating_sub(capacity / 2));
+        sessions.sort_unstable_by_key(|session| session.client);
+        let is_endangered = |client: &mut LongClient| {
+            sessions.binary_search_by_key(&client.id(), |session| session.client).is_ok()
+        };
+        let older = ..self.idle.len().saturating_sub(FLOOR);
+        self.idle.extract_if(older, is_endangered).for_each(drop);
     }
 
     fn start(&mut self, queue: usize, mut submission: Submission, caller: Caller) {
@@ -195,6 +240,7 @@ impl Commands {
         match self.start_client(&submission, bytes) {
             Ok(client) => {
                 let caller = Some(caller);
+                self.slow += usize::from(queue == 0);
                 self.running.push(Running { client, submission, caller, queue, is_blocked: false });
             }
             Err(failure) => (caller.done)(Ending::Failed(failure, None)),
@@ -213,6 +259,7 @@ impl Commands {
                 .map(LongClient::new)
                 .map_err(|error| Failure::Refused(error.to_string()))?,
         };
+        client.belong_to_member();
         if !submission.needs_copies {
             client.open_without_copies();
         }
@@ -245,6 +292,7 @@ impl Commands {
             }
         }
         for mut ended in self.running.extract_if(from.., |running| running.caller.is_none()) {
+            self.slow -= usize::from(ended.queue == 0);
             // A ticket's session belongs to whoever holds the token.
             if ended.submission.kind != Kind::Ticket {
                 ended.client.restart(None);
@@ -303,6 +351,3 @@ pub fn no_answer(limit: Ticks, leader: Option<NodeId>) -> String {
         Some(leader) => format!("{unanswered} from node {leader}, the leader"),
     }
 }
-
-/// The most commands in flight.
-const SESSIONS: usize = 128;
