@@ -54,7 +54,8 @@ class Status:
 class Cluster(abc.ABC):
     """Three durable processes, numbered from 0. A subclass supplies their command lines and their API.
 
-    Traffic between them is encrypted unless `is_plain`. `options` go to every process.
+    Traffic between them is encrypted unless `is_plain`. `options` go to every process, and
+    `wrapper` is a command that runs each. They reach each other at `host`.
     """
 
     name: str
@@ -67,7 +68,10 @@ class Cluster(abc.ABC):
         *,
         is_plain: bool = False,
         options: Sequence[str] = (),
+        wrapper: Sequence[str] = (),
+        host: str = "127.0.0.1",
     ) -> None:
+        self.wrapper, self.host = wrapper, host
         self.program, self.is_plain, self.options = program, is_plain, list(options)
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix=self.name, dir=directory))
         ports = free_ports(6)
@@ -82,7 +86,7 @@ class Cluster(abc.ABC):
         self.leader()
 
     def start(self, node: int) -> None:
-        command = [self.program, *self.arguments(node), *self.options]
+        command = [*self.wrapper, self.program, *self.arguments(node), *self.options]
         with (self.directory / f"{node}.log").open("a") as log:
             self.processes[node] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
@@ -214,7 +218,7 @@ class Etcd(Cluster):
             self.options.append("--peer-auto-tls")
 
     def arguments(self, node: int) -> list[str]:
-        urls = [f"{'http' if self.is_plain else 'https'}://127.0.0.1:{port}" for port in self.peers]
+        urls = [f"{'http' if self.is_plain else 'https'}://{self.host}:{port}" for port in self.peers]
         client = f"http://127.0.0.1:{self.ports[node]}"
         return [
             *("--name", f"n{node}", "--data-dir", str(self.data(node))),
@@ -266,10 +270,10 @@ def make_key(cluster: Cluster) -> None:
 
 
 def node_arguments(cluster: Cluster, node: int, api: str) -> list[str]:
-    everyone = ",".join(f"{id}=127.0.0.1:{port}" for id, port in enumerate(cluster.peers, 1))
+    everyone = ",".join(f"{id}={cluster.host}:{port}" for id, port in enumerate(cluster.peers, 1))
     return [
         *("node", "--no-console", "--id", str(node + 1), "--data-dir", str(cluster.data(node))),
-        *("--listen", f"127.0.0.1:{cluster.peers[node]}", "--peer", everyone),
+        *("--listen", f"{cluster.host}:{cluster.peers[node]}", "--peer", everyone),
         f"{api}=127.0.0.1:{cluster.ports[node]}",
     ]
 

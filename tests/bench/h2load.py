@@ -7,9 +7,11 @@ import sys
 from clusters import Cluster
 
 
-def load_grpc(cluster: Cluster, method: str, message: bytes, load: list[str]) -> tuple[int, int, float]:
-    """Returns the numbers of successes and errors, and the seconds."""
-    port, body = cluster.ports[cluster.leader()], cluster.directory / "body"
+def load_grpc(
+    cluster: Cluster, method: str, message: bytes, load: list[str], node: int | None = None
+) -> tuple[int, int, float]:
+    """Loads a node, by default the leader. Returns the numbers of successes and errors, and the seconds."""
+    port, body = cluster.ports[cluster.leader() if node is None else node], cluster.directory / "body"
     body.write_bytes(b"\0" + len(message).to_bytes(4, "big") + message)
     command = ["h2load", f"-d{body}", "-Hcontent-type: application/grpc", "-Hte: trailers"]
     command += [f"-H{name}: {value}" for name, value in cluster.headers.items()]
