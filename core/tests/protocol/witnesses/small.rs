@@ -156,3 +156,21 @@ fn a_witness_leaves_its_version_out_of_a_status_that_would_be_too_long() {
         assert_eq!(status.version() == Version::CURRENT, has_version, "index {index}");
     }
 }
+
+#[test]
+fn a_witness_that_has_paused_answers_an_append_and_then_its_newest_retransmission() {
+    for (shown, echoes) in [([5, 5, 5], &[2, 4][..]), ([5, 6, 7], &[4])] {
+        let (mut witness, mut buffer) = (follower(), [0; DATAGRAM]);
+        let route = Route::Full(introduction(&witness, member(ONE)));
+        for (number, index) in (2..).zip(shown) {
+            let (header, message) = (Header { number, route }, heartbeat(1, at(1, index), 0));
+            let length = wire::encode(&header, &message, &Checksum, &mut buffer).unwrap();
+            assert_eq!(witness.step(0, &buffer[..length]), Ok(Some(ONE)));
+        }
+        let echo = |datagram: &Vec<u8>| match wire::decode(datagram, &Checksum) {
+            Ok((_, Message::AppendReply(reply))) => reply.echo,
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(drain(&mut witness).iter().map(echo).collect::<Vec<_>>(), echoes);
+    }
+}
