@@ -72,7 +72,16 @@ pub struct Net {
     pub waits: Vec<u64>,
     /// A digest of all datagrams and their times.
     pub hash: u64,
+    /// If present, it records each datagram that is sent.
+    pub sent: Option<Vec<Sent>>,
     sockets: BTreeMap<SocketAddr, Inbox>,
+}
+
+/// A datagram that was sent, whether or not it arrived.
+pub struct Sent {
+    pub from: Address,
+    pub to: Address,
+    pub datagram: Box<[u8]>,
 }
 
 /// The machine of one client.
@@ -127,6 +136,7 @@ impl SharedNet {
             clients: Vec::new(),
             waits: Vec::new(),
             hash: 0,
+            sent: None,
             sockets: BTreeMap::new(),
         })))
     }
@@ -173,6 +183,9 @@ impl Net {
             self.hosts.get(&address.ip()).copied().filter(|host| !self.unplugged.contains(host))
         };
         let (Some(sender), Some(receiver)) = (host(from), host(to)) else { return };
+        if let Some(sent) = &mut self.sent {
+            sent.push(Sent { from: sender, to: receiver, datagram: datagram.into() });
+        }
         if self.one_way_cuts.contains(&(sender, receiver)) {
             return;
         }
