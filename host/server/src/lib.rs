@@ -147,6 +147,8 @@ pub use report::diagnosis::{Diagnosis, Urgency};
 pub use server::Server;
 pub use service::{Remote, Service, ServiceHandle};
 pub use session::Session;
+#[doc(hidden)] // For the locks of `coracle-store`.
+pub use session::{Courier, Delivery};
 #[doc(hidden)] // For the clients of `coracle bench`.
 pub use shell::socket::Socket;
 #[doc(hidden)] // For `coracle restore`.

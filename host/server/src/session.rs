@@ -2,6 +2,7 @@
 
 mod admin;
 mod compaction;
+mod courier;
 mod epochs;
 mod following;
 mod link;
@@ -39,6 +40,7 @@ use link::{Link, PACE};
 use survey::Surveys;
 use udp::Udp;
 
+pub use courier::{Courier, Delivery};
 pub use epochs::InEpoch;
 pub use transport::Transport;
 
@@ -53,6 +55,8 @@ pub struct Session {
     reader: Option<LongClient>,
     /// How long a server may hold a query.
     held: Duration,
+    /// Whether queries are padded only for brief answers.
+    is_brief: bool,
     link: Link,
     /// The time of the last tick.
     clock: Ticks,
@@ -123,6 +127,7 @@ impl Session {
             client: LongClient::new(link.client(servers, PACE)?),
             reader: None,
             held: Duration::ZERO,
+            is_brief: false,
             following: Following::new(servers, link.transport.now()),
             link,
             clock: Ticks(0),

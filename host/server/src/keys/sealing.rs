@@ -27,6 +27,8 @@ pub struct Sealing<const CLIENTS: usize> {
     outgoing: Vec<u8>,
     /// The last datagram for each receiver whose handshake is incomplete.
     waiting: Vec<Waiting>,
+    /// A client's last handshake with each server, unless that was long ago.
+    met: Vec<(SocketAddr, Ticks)>,
 }
 
 /// The sealing of a member, with a table of clients.
@@ -100,6 +102,7 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
             sweep_at: Ticks(0),
             outgoing,
             waiting,
+            met: Vec::new(),
         })
     }
 
@@ -144,6 +147,22 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
             waiting.datagram.extend_from_slice(datagram);
         } else if self.waiting.len() < MAX_NODES {
             self.waiting.push(Waiting { to, datagram: datagram.to_vec(), greeting });
+        }
+    }
+
+    /// Like [`send`](Self::send), for a client that has no reason to think that the server has
+    /// restarted. The envelope would take its own pause for the server's silence, and greet.
+    pub(crate) fn send_on_trust(
+        &mut self,
+        to: Addressee,
+        datagram: &[u8],
+        now: Ticks,
+        transmit: Transmit<'_>,
+    ) {
+        self.pass_time(now);
+        let is_fresh = self.met.iter().any(|it| it.0 == to.at.remote && now.since(it.1) < TRUST);
+        if !(is_fresh && self.seal(to, datagram, transmit)) {
+            self.send(to, datagram, now, transmit);
         }
     }
 
@@ -198,6 +217,10 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
             }
             Opened::Met(met) => Some(met),
         };
+        if CLIENTS == 0 && met.is_some() {
+            self.met.retain(|(server, at)| *server != from.remote && now.since(*at) < TRUST);
+            self.met.push((from.remote, now));
+        }
         let at = met.and_then(|met| self.waiting.iter().position(|waiting| waiting.to.is(&met)));
         if let Some(at) = at {
             let Waiting { to, datagram, .. } = self.waiting.swap_remove(at);
@@ -211,6 +234,9 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
 const CLIENTS: usize = MAX_SESSIONS as usize;
 /// An active client proves that it is alive twice within this time.
 const CLIENT_IDLE: Ticks = Ticks(5_000_000);
+/// How long a client relies on a handshake. As in the envelope, that is half of the time for which
+/// every server accepts it.
+const TRUST: Ticks = MIN_HEARTBEAT.times(50);
 /// The heartbeat that clients assume, since they do not know the cluster's.
 const MIN_HEARTBEAT: Ticks = Ticks(50_000);
 

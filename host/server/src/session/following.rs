@@ -139,6 +139,13 @@ impl Session {
         }
     }
 
+    /// Starts the next operation at this server, if it is one of the session's.
+    #[doc(hidden)] // For the locks of `coracle-store`.
+    pub fn prefer(&mut self, server: SocketAddr) {
+        let servers = self.servers().to_vec();
+        self.use_servers(&servers, Some(server));
+    }
+
     /// The servers that the user named.
     pub(crate) fn given_servers(&self) -> &[SocketAddr] {
         &self.following.given

@@ -24,6 +24,8 @@ pub struct Link {
     /// The state machine that commands and queries are for.
     pub name: Option<Name>,
     sealing: Option<(ClientSealing, Keyring)>,
+    /// The servers that have been silent since the last request to them.
+    unanswered: Vec<SocketAddr>,
     started: Duration,
     /// When to check the key file next.
     reload_at: Duration,
@@ -56,6 +58,7 @@ impl Link {
             random,
             name: None,
             sealing: sealing.transpose()?,
+            unanswered: Vec::new(),
             started,
             reload_at: started,
             incoming,
@@ -85,7 +88,22 @@ impl Link {
         platform::seeded_client(servers, shortest, longest, ChaCha8Rng::from_rng(&mut self.random))
     }
 
+    /// Sends a request. A server that has not answered the last one may have restarted, and is
+    /// greeted again.
     pub fn send(&mut self, to: SocketAddr, datagram: &[u8]) {
+        let is_trusted = !self.unanswered.contains(&to);
+        if is_trusted && self.sealing.is_some() {
+            self.unanswered.push(to);
+        }
+        self.transmit(to, datagram, is_trusted);
+    }
+
+    /// Sends a request that the server is expected to hold, so that its silence means nothing.
+    pub fn send_held(&mut self, to: SocketAddr, datagram: &[u8]) {
+        self.transmit(to, datagram, true);
+    }
+
+    fn transmit(&mut self, to: SocketAddr, datagram: &[u8], is_trusted: bool) {
         let toggled = self.name.as_ref().and_then(|name| name.toggle(datagram));
         let datagram = toggled.as_deref().unwrap_or(datagram);
         if self.sealing.is_none() {
@@ -94,8 +112,10 @@ impl Link {
         self.reload_keys();
         let (now, to) = (self.ticks(), Addressee { id: None, at: to.into() });
         let transmit = &mut |to: Endpoint, bytes: &[u8]| self.transport.send(to.remote, bytes);
-        if let Some((sealing, _)) = &mut self.sealing {
-            sealing.send(to, datagram, now, transmit);
+        match &mut self.sealing {
+            Some((sealing, _)) if is_trusted => sealing.send_on_trust(to, datagram, now, transmit),
+            Some((sealing, _)) => sealing.send(to, datagram, now, transmit),
+            None => {}
         }
     }
 
@@ -135,7 +155,8 @@ impl Link {
         let Some((sealing, _)) = &mut self.sealing else { return Some(length) };
         let transmit = &mut |to: Endpoint, bytes: &[u8]| self.transport.send(to.remote, bytes);
         let opened = sealing.open(from.into(), self.incoming.get_mut(..length)?, now, transmit);
-        opened.inspect_err(|why| debug!("a datagram from {from} is dropped: {why:?}")).ok()?
+        let opened = opened.inspect_err(|why| debug!("a datagram from {from} is dropped: {why:?}"));
+        opened.ok()?.inspect(|_| self.unanswered.retain(|server| *server != from))
     }
 }
 

@@ -72,6 +72,12 @@ impl Session {
         }
     }
 
+    /// Pads queries only for answers of up to 16 bytes, or as usual again. Longer answers then fail.
+    #[doc(hidden)] // For the renewals of `coracle-store`.
+    pub const fn expect_brief_answers(&mut self, is_brief: bool) {
+        self.is_brief = is_brief;
+    }
+
     /// Swaps the client for queries in or out.
     const fn turn_to_reader(&mut self) {
         if let Some(reader) = &mut self.reader {
@@ -86,6 +92,9 @@ impl Session {
     ) -> Result<Option<T>, Failure> {
         loop {
             self.client.query(query).map_err(not_started)?;
+            if self.is_brief {
+                self.client.expect_brief_answer();
+            }
             let surveys = Surveys::new(self.now(), self.limits.read, self.held);
             let mut is_too_long = None;
             let answer = self.drive(self.limits.read, surveys, |outcome| {

@@ -11,11 +11,11 @@ use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use coracle::message::{Answer, Message, Refusal, Want};
+use coracle::message::{Answer, Message, Refusal, Request, Want};
 use coracle::wire::{self, Header};
 use coracle::{ClientDropped, ClientEvent, Fate, NodeId, Outcome, StartError, Ticket, Ticks};
 
-use super::{CommandId, Echo, FULL_BYTES, Step, TransferReply, with_hints};
+use super::{CommandId, Echo, FULL_BYTES, Step, TransferReply, encode, with_hints};
 use crate::datagram::seal::FastChecksum;
 use crate::failure::reason::Opening;
 use crate::limits::{DATAGRAM_BYTES, MAX_COMMAND_BYTES, SHORT_BYTES};
@@ -42,6 +42,8 @@ struct Transfer {
     /// The number of its first request that was long enough for a long reply.
     full_from: u64,
     after: Option<CommandId>,
+    /// Whether the answer is known to have at most [`BRIEF_BYTES`].
+    is_brief: bool,
     upload: Option<Upload>,
     download: Option<Download>,
     /// The most pieces of a reply that had arrived, over all attempts.
@@ -155,6 +157,11 @@ impl LongClient {
     /// Makes the leader hold the command until that other one is in its log.
     pub fn order_after(&mut self, after: Option<CommandId>) {
         self.transfer.after = after;
+    }
+
+    /// Pads the query only for an answer of [`BRIEF_BYTES`]. A longer one fails.
+    pub fn expect_brief_answer(&mut self) {
+        self.transfer.is_brief = true;
     }
 
     /// Why the last operation was refused for its length, if it was.
@@ -329,6 +336,7 @@ impl Transfer {
             latest: None,
             full_from: u64::MAX,
             after: None,
+            is_brief: false,
             upload: None,
             download: None,
             most_fetched: 0,
@@ -372,6 +380,11 @@ impl Transfer {
             Some(upload) => {
                 let offer = upload.offer(header.number, command, self.after, self.now);
                 Step::Offer(offer).write(&header, &[], &mut self.buffer)
+            }
+            None if self.is_brief => {
+                let spare = datagram.len().saturating_sub(BRIEF_REPLY_BYTES);
+                let padding = &request.padding[spare.min(request.padding.len())..];
+                encode(&header, &Message::Request(Request { padding, ..request }), &mut self.buffer)
             }
             None if is_full || self.after.is_some() => {
                 with_hints(&header, &request, self.after, &mut self.buffer).or(Some(datagram))
@@ -479,5 +492,9 @@ fn saturate(value: usize) -> u32 {
 
 /// No entry holds a longer command. One of this length fits a datagram together with its hints.
 const MAX_SINGLE_COMMAND: usize = 1055;
+const BRIEF_BYTES: usize = 16;
+/// With the header, route and seal, the longest numbers, and a byte by which the padding's length
+/// may shrink.
+const BRIEF_REPLY_BYTES: usize = 45 + 24 + BRIEF_BYTES + 1;
 /// An upper bound on a ticket's size without its command.
 const TICKET_OVERHEAD: usize = 80;
