@@ -10,7 +10,7 @@ mod progress;
 mod uploads;
 mod usage;
 mod value;
-pub(crate) mod watch;
+mod watch;
 
 use std::fmt;
 

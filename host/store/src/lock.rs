@@ -16,6 +16,7 @@ mod keys;
 mod lines;
 mod local;
 mod opening;
+mod posts;
 mod question;
 mod state;
 #[cfg(test)]
@@ -44,7 +45,6 @@ pub use question::{Ask, Question, Reply, Trouble};
 pub use watcher::Watcher;
 
 use state::State;
-use watcher::PACE;
 
 #[doc(hidden)] // Earlier names.
 pub use self::{
@@ -155,7 +155,7 @@ impl Client {
             return Ok((Driver::new(session, contender), None));
         }
         let driver = Driver::new(session, contender);
-        let watcher = Watcher::new(self.another()?, Arc::clone(&driver.shared));
+        let watcher = Watcher::new(self.another()?, Arc::clone(&driver.shared), wish.span);
         Ok((driver, Some(watcher)))
     }
 }
@@ -256,3 +256,6 @@ impl Held {
 pub fn now() -> Duration {
     clock::now()
 }
+
+/// The delay before a lock with a long span sends a query again.
+const PACE: Duration = Duration::from_secs(1);

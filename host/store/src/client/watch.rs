@@ -358,7 +358,7 @@ fn read_change(
 
 /// A server's answer to a query for changes.
 #[derive(Debug)]
-pub(crate) enum Fetched {
+pub(super) enum Fetched {
     Changes {
         next: Cursor,
         has_more: bool,
@@ -369,7 +369,7 @@ pub(crate) enum Fetched {
 }
 
 /// Queries changes. If there are none yet, the server may hold the query for a while.
-pub(crate) fn changes(
+fn changes(
     session: &mut Session,
     key: &[u8],
     is_prefix: bool,

@@ -257,6 +257,14 @@ impl Contender {
         }
     }
 
+    /// Says whether the caller is sure to call [`look`](Self::look) when the place ahead is gone.
+    /// The contender then does not poll. Safety does not depend on it.
+    pub(super) const fn set_watched(&mut self, is_watched: bool) {
+        if let Phase::InLine(place) = &mut self.phase {
+            place.set_watched(is_watched);
+        }
+    }
+
     /// The current status.
     #[must_use]
     pub fn stand(&self, now: Duration) -> LockStatus {

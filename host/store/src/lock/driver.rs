@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, mem};
 
 use coracle::{Epoch, Status};
-use coracle_machines::store::Response;
+use coracle_machines::store::{Query, Response};
 use coracle_server::{Failure, Session};
 
 use super::state::State;
@@ -39,10 +39,13 @@ impl Driver {
     /// Sends at most one request and waits for its outcome. Returns the delay before the next call,
     /// or `None` once the place has been given up. Call it earlier if it [is woken](Self::is_woken).
     pub fn step(&mut self) -> Option<Duration> {
+        let now = self.session.now();
         let is_abandoned = self.shared.change(|state| {
+            self.contender.set_watched(now < state.watched_until);
             if mem::take(&mut state.is_woken) {
                 state.before = None;
                 self.contender.look();
+                state.woken_by.take().into_iter().for_each(|server| self.session.prefer(server));
             }
             self.is_leaving = state.is_leaving;
             state.is_abandoned
@@ -50,18 +53,20 @@ impl Driver {
         if self.is_leaving {
             self.contender.leave();
         }
-        let now = self.session.now();
         match if is_abandoned { Next::Nothing } else { self.contender.next(now) } {
             Next::Ask(question) => {
                 self.shared.lock().unanswered_since.get_or_insert(now);
                 if self.ask(question) {
                     self.shared.lock().unanswered_since = None;
                 }
+                // A renewal may be due next, and the program need not wait for that.
+                if let LockStatus::Held(_) = self.contender.stand(self.session.now()) {
+                    self.publish();
+                }
                 Some(Duration::ZERO)
             }
             Next::Wait(delay) => {
-                let now = self.session.now();
-                self.shared.change(|state| state.publish(&self.contender, now));
+                self.publish();
                 Some(delay)
             }
             Next::Nothing => {
@@ -120,6 +125,17 @@ impl Driver {
         }
     }
 
+    fn publish(&self) {
+        let (now, servers) = (self.session.now(), self.session.servers());
+        let answers = servers.iter().position(|it| it.id == self.session.answered_by());
+        self.shared.change(|state| {
+            state.publish(&self.contender, now);
+            state.servers = servers.iter().map(|server| server.address).collect();
+            state.servers.rotate_left(answers.unwrap_or(0));
+            state.epoch = self.session.query_epoch();
+        });
+    }
+
     const fn has_work(&self, state: &State) -> bool {
         state.is_woken || state.is_abandoned || state.is_leaving != self.is_leaving
     }
@@ -135,6 +151,7 @@ impl Driver {
                 Ok(None) | Err(_) => Err(Trouble::Unanswered),
             },
             Ask::Query(query) => {
+                self.session.expect_brief_answers(matches!(query, Query::Renew(_)));
                 answer = read_bytes(&mut self.session, &query, |bytes| Some(bytes.to_vec()));
                 match &answer {
                     Ok(bytes) => match (self.session.query_epoch(), postcard::from_bytes(bytes)) {

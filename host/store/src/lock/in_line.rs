@@ -30,6 +30,12 @@ pub(super) struct InLine {
     /// When the last successful renewal was sent.
     renewed: Option<Duration>,
     renew_at: Duration,
+    /// How much later than that a waiter with a watch may renew.
+    slack: Duration,
+    /// Whether it will be told when the place ahead is gone.
+    is_watched: bool,
+    /// Whether the place ahead was there when last read, and nothing has suggested otherwise since.
+    is_settled: bool,
     goal: Goal,
     /// The earliest time for the goal's next request.
     ask_at: Duration,
@@ -96,6 +102,9 @@ impl InLine {
             epoch: None,
             renewed: None,
             renew_at: now,
+            slack: Duration::ZERO,
+            is_watched: false,
+            is_settled: false,
             goal: Goal::Count(Count::default()),
             ask_at: now,
             ahead: None,
@@ -126,8 +135,12 @@ impl InLine {
     /// Checks at once whether the place ahead is gone.
     pub(super) const fn look(&mut self) {
         if let Goal::Follow(..) = &self.goal {
-            self.ask_at = Duration::ZERO;
+            (self.ask_at, self.is_settled) = (Duration::ZERO, false);
         }
+    }
+
+    pub(super) const fn set_watched(&mut self, is_watched: bool) {
+        self.is_watched = is_watched;
     }
 
     pub(super) fn stand(&self, now: Duration) -> LockStatus {
@@ -155,13 +168,16 @@ impl InLine {
 
     /// The next request, or else the time to wait. Renewals take priority.
     pub(super) fn question(&self, line: &[u8], now: Duration) -> Result<(Topic, Ask), Duration> {
-        if self.renew_at <= now {
+        let slack = if self.is_watched && !self.holds() { self.slack } else { Duration::ZERO };
+        let renew_at = self.renew_at.saturating_add(slack);
+        if renew_at <= now {
             return Ok((Topic::Renewal, Ask::Query(Query::Renew(self.lease))));
         }
-        let pause = self.ask_at.min(self.renew_at).saturating_sub(now);
+        let ask_at = if self.is_watched && self.is_settled { Duration::MAX } else { self.ask_at };
+        let pause = ask_at.min(renew_at).saturating_sub(now);
         let read = |key: &[u8]| Query::Read { key: query_key(key), offset: 0, version: 0 };
         let ask = match &self.goal {
-            Goal::Hold(_) => return Err(self.renew_at.saturating_sub(now)),
+            Goal::Hold(_) => return Err(renew_at.saturating_sub(now)),
             _ if !pause.is_zero() => return Err(pause),
             Goal::Count(count) => {
                 Ask::Query(Query::List { prefix: query_key(line), after: count.after.clone() })
@@ -217,7 +233,7 @@ impl InLine {
     pub(super) fn on_trouble(&mut self, topic: Topic, now: Duration) {
         let again = now.saturating_add(AGAIN);
         match topic {
-            Topic::Renewal => self.renew_at = again,
+            Topic::Renewal => (self.renew_at, self.slack) = (again, Duration::ZERO),
             Topic::Goal => {
                 self.ask_at = again;
                 // The marker may have been replaced.
@@ -233,6 +249,7 @@ impl InLine {
             Answer::Lease(Some(_)) => {
                 self.renewed = Some(sent);
                 self.renew_at = sent.saturating_add(self.span / RENEWALS);
+                self.slack = (self.span / WAITING_RENEWALS).saturating_sub(self.span / RENEWALS);
                 Ok(())
             }
             _ => Err(LossReason::Ended),
@@ -248,7 +265,8 @@ impl InLine {
                 }
             }
             (Goal::Follow(_, version), Answer::Piece(piece)) => {
-                if piece.is_some_and(|piece| piece.version == *version) {
+                self.is_settled = piece.is_some_and(|piece| piece.version == *version);
+                if self.is_settled {
                     let is_next = self.ahead == Some(1) && self.span <= MAX_HOLD;
                     let looks = if is_next { LOOKS } else { RENEWALS };
                     self.ask_at = now.saturating_add(self.span / looks);
@@ -294,7 +312,7 @@ impl InLine {
             self.goal = Goal::Hold(marker.base.saturating_add(self.version));
         } else {
             // Too little of the span is left to start with.
-            self.renew_at = now;
+            (self.renew_at, self.slack) = (now, Duration::ZERO);
         }
     }
 
@@ -394,8 +412,10 @@ fn query_key(key: &[u8]) -> Key {
 
 /// Enough for a key and a description.
 const CHANGE_BYTES: usize = 512;
-/// Polls per span by the next in line. Long spans poll less, to save traffic.
+/// Polls per span by the next in line while it has no watch. Long spans poll less, to save traffic.
 const LOOKS: u32 = 20;
+/// Renewals per span by a waiter with a watch. Enough of the span is left to enter at any time.
+const WAITING_RENEWALS: u32 = 3;
 /// The delay before retrying a refused marker.
 const REFUSED: Duration = Duration::from_secs(1);
 /// The date adds 2^20 to tokens per second, which is more than entries can.

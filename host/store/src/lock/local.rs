@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use coracle::{Epoch, StateMachine};
+use coracle::{Epoch, RoleName, StateMachine};
 use coracle_machines::store::Query;
 use coracle_server::{Failure, Submission};
 
@@ -30,7 +30,10 @@ pub struct LocalDriver {
 
 #[derive(Debug, Default)]
 struct Ahead {
-    is_gone: bool,
+    /// Whether it is gone, or `is_led_here` has changed.
+    has_news: bool,
+    /// Whether the member leads. A follower may miss the notice of a commit, so it needs polls.
+    is_led_here: bool,
     waker: Option<Waker>,
 }
 
@@ -59,6 +62,7 @@ impl LocalDriver {
     ///
     /// If the future is dropped, its request counts as unanswered.
     pub async fn step(&mut self) -> Option<Duration> {
+        self.contender.set_watched(self.is_watched());
         match self.contender.next(now()) {
             Next::Ask(question) => {
                 let (sent, mut answer) = (now(), Vec::new());
@@ -74,7 +78,7 @@ impl LocalDriver {
         }
     }
 
-    /// Completes when the place ahead is gone, and never if there is none.
+    /// Completes when the place ahead may be gone, and never if there is none.
     pub async fn woken(&mut self) {
         let Some((key, version)) = self.contender.before() else {
             return std::future::pending().await;
@@ -85,7 +89,7 @@ impl LocalDriver {
         poll_fn(|context| {
             let mut ahead = ahead.lock().unwrap_or_else(PoisonError::into_inner);
             ahead.waker = Some(context.waker().clone());
-            if std::mem::take(&mut ahead.is_gone) { Poll::Ready(()) } else { Poll::Pending }
+            if std::mem::take(&mut ahead.has_news) { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
         self.contender.look();
@@ -108,6 +112,14 @@ impl LocalDriver {
     /// Starts giving up the place. Keep calling [`step`](Self::step) until it returns `None`.
     pub const fn leave(&mut self) {
         self.contender.leave();
+    }
+
+    /// Whether [`woken`](Self::woken) is sure to report the end of the place ahead.
+    fn is_watched(&self) -> bool {
+        let Some((watched, ahead)) = &self.watched else { return false };
+        let ahead = ahead.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_current = self.contender.before().is_none_or(|(_, version)| version == *watched);
+        is_current && ahead.is_led_here && !ahead.has_news
     }
 
     async fn ask<'a>(
@@ -150,9 +162,10 @@ fn watch(client: &LocalClient, key: Vec<u8>) -> Arc<Mutex<Ahead>> {
     client.member.follow(move |node| {
         let Some(ahead) = shared.upgrade() else { return false };
         let is_there = node.machine().get(&key, 0).is_some();
-        if !is_there {
-            let mut ahead = ahead.lock().unwrap_or_else(PoisonError::into_inner);
-            ahead.is_gone = true;
+        let leads = node.raft().role() == RoleName::Leader;
+        let mut ahead = ahead.lock().unwrap_or_else(PoisonError::into_inner);
+        if std::mem::replace(&mut ahead.is_led_here, leads) != leads || !is_there {
+            ahead.has_news = true;
             ahead.waker.iter().for_each(Waker::wake_by_ref);
         }
         is_there

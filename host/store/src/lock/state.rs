@@ -1,6 +1,9 @@
 //! The state shared by a place, its driver and its watcher.
 
+use std::net::SocketAddr;
 use std::time::Duration;
+
+use coracle::Epoch;
 
 use super::{Contender, LockStatus, LossReason};
 
@@ -14,8 +17,15 @@ pub(super) struct State {
     place: Option<(Vec<u8>, u64)>,
     /// The key and version of the place ahead, to be watched.
     pub(super) before: Option<(Vec<u8>, u64)>,
+    /// The driver's servers, starting with the one that answers it, and their epoch.
+    pub(super) servers: Vec<SocketAddr>,
+    pub(super) epoch: Option<Epoch>,
+    /// Until then the watcher vouches that it will notice when the place ahead is gone.
+    pub(super) watched_until: Duration,
     /// Whether the place ahead may be gone.
     pub(super) is_woken: bool,
+    /// The server that has reported that. It is alive, which the driver's own may not be.
+    pub(super) woken_by: Option<SocketAddr>,
     /// Whether the program is releasing the place.
     pub(super) is_leaving: bool,
     /// Whether the program leaves the place to expire.
@@ -34,7 +44,11 @@ impl Default for State {
             told: Some(stand),
             place: None,
             before: None,
+            servers: Vec::new(),
+            epoch: None,
+            watched_until: Duration::ZERO,
             is_woken: false,
+            woken_by: None,
             is_leaving: false,
             is_abandoned: false,
             has_left: false,

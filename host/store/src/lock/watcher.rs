@@ -1,66 +1,76 @@
 //! Watches the previous place in line.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_machines::store::Cursor;
-use coracle_server::Session;
+use coracle::Epoch;
+use coracle_machines::store::{Answer, Cursor, Query};
+use coracle_server::{Courier, Delivery, Session};
 
+use super::posts::Posts;
 use super::state::State;
-use crate::client::watch::{Fetched, changes};
+use crate::encoding::encode;
 use crate::shared::Shared;
 
 /// Wakes a [`Driver`](super::Driver) as soon as the place before its own is gone.
 ///
-/// This only speeds up the handover, since the driver also polls. Failed requests are retried.
+/// This only speeds up the handover and saves traffic: the driver verifies each report, and polls
+/// whenever the watcher is not stepped or its servers fail.
 pub struct Watcher {
     shared: Arc<Shared<State>>,
-    session: Session,
+    courier: Courier,
     /// The key and version of the place last asked about.
     watched: Option<(Vec<u8>, u64)>,
     from: Cursor,
-    /// The earliest time to ask about that place again, since some nodes answer at once.
+    posts: Posts,
+    /// The time between two requests, which bounds the delay if both servers' replies are lost.
+    interval: Duration,
     ask_at: Duration,
 }
 
 impl Watcher {
-    pub(super) fn new(mut session: Session, shared: Arc<Shared<State>>) -> Self {
-        session.pace(PACE, PACE);
-        Self { shared, session, watched: None, from: Cursor::default(), ask_at: Duration::ZERO }
+    pub(super) fn new(session: Session, shared: Arc<Shared<State>>, span: Duration) -> Self {
+        Self {
+            shared,
+            courier: Courier::new(session),
+            watched: None,
+            from: Cursor::default(),
+            posts: Posts::default(),
+            interval: span / REQUESTS,
+            ask_at: Duration::ZERO,
+        }
     }
 
-    /// Sends at most one request, which may block for two seconds, and one more for each server
-    /// that is silent. Returns the delay before the next call, or `None` once the place has been
-    /// given up. The driver's steps can shorten the delay, which is `Duration::MAX` while there is
-    /// nothing to watch.
+    /// Sends the requests that are due, and blocks for a reply for up to half a second. Returns the
+    /// delay before the next call, or `None` once the place has been given up. The driver's steps
+    /// can shorten the delay, which is `Duration::MAX` while there is nothing to watch.
     pub fn step(&mut self) -> Option<Duration> {
-        let now = self.session.now();
+        let now = self.courier.now();
         let state = self.shared.lock();
-        let delay = self.delay(&state, now)?;
-        let Some(before) = state.before.clone().filter(|_| delay.is_zero()) else {
-            return Some(delay);
+        if state.is_over() {
+            return None;
+        }
+        let Some(before) = state.before.as_ref().filter(|_| !state.is_woken) else {
+            return Some(Duration::MAX);
         };
-        drop(state);
-        if self.watched.as_ref() != Some(&before) {
+        if self.watched.as_ref() != Some(before) {
+            self.courier.forget();
             self.from = Cursor { version: before.1.saturating_add(1), skip: 0 };
+            (self.watched, self.posts, self.ask_at) = (Some(before.clone()), Posts::default(), now);
         }
-        self.ask_at = now.saturating_add(PACE);
-        // The request may reach a live server last. Only its answer makes the session stay with it.
-        let servers = u32::try_from(self.session.servers().len()).unwrap_or(u32::MAX);
-        self.session.limit(HOLD.saturating_add(PACE.saturating_mul(servers)));
-        match changes(&mut self.session, &before.0, false, self.from) {
-            Ok(Fetched::Changes { next, events, .. }) => {
-                self.from = next;
-                if !events.is_empty() {
-                    self.ask_at = now;
-                    self.shared.change(|state| state.is_woken = true);
-                }
-            }
-            Ok(Fetched::Forgotten(version)) => self.from = Cursor { version, skip: 0 },
-            Err(_) => {}
+        self.posts.follow(&state.servers, now);
+        let epoch = state.epoch;
+        drop(state);
+        if now >= self.ask_at {
+            self.ask_at = now.saturating_add(self.interval);
+            self.posts.next(now).into_iter().for_each(|(server, form)| self.send(server, form));
         }
-        self.watched = Some(before);
+        self.vouch(now);
+        if let Some((server, delivery)) = self.courier.receive(self.ask_at) {
+            self.on_delivery(server, &delivery, epoch);
+        }
         Some(Duration::ZERO)
     }
 
@@ -68,23 +78,58 @@ impl Watcher {
     pub(super) fn run(mut self) {
         while self.step().is_some() {
             let state = self.shared.lock();
-            if let Some(delay) = self.delay(&state, self.session.now()).filter(|it| !it.is_zero()) {
-                drop(self.shared.wait(state, delay));
+            if !state.is_over() && (state.before.is_none() || state.is_woken) {
+                drop(self.shared.wait(state, Duration::MAX));
             }
         }
     }
 
-    /// The time until the next request, or `None` if there will be none.
-    fn delay(&self, state: &State, now: Duration) -> Option<Duration> {
-        if state.is_over() {
-            None
-        } else if state.before.is_none() || state.is_woken {
-            Some(Duration::MAX)
-        } else if state.before == self.watched {
-            Some(self.ask_at.saturating_sub(now))
-        } else {
-            Some(Duration::ZERO)
+    /// No place's key is a prefix of another's, so both forms ask the same.
+    fn send(&mut self, server: SocketAddr, is_prefix: bool) {
+        if let Some((key, _)) = &self.watched {
+            let query = Query::Changes { key: key.as_slice(), is_prefix, from: self.from };
+            self.courier.send(server, &encode(&query));
         }
+    }
+
+    /// Tells the driver whether it can do without polls.
+    fn vouch(&self, now: Duration) {
+        if self.posts.are_sound() {
+            self.shared.lock().watched_until = now.saturating_add(2 * self.interval);
+        } else if !std::mem::take(&mut self.shared.lock().watched_until).is_zero() {
+            self.wake(None);
+        }
+    }
+
+    fn on_delivery(&mut self, server: SocketAddr, delivery: &Delivery, epoch: Option<Epoch>) {
+        let now = self.courier.now();
+        let answer = match delivery {
+            // Only a change makes the answer longer than the request.
+            Delivery::TooLong => return self.wake(Some(server)),
+            Delivery::Answered(its, bytes) if Some(*its) == epoch => {
+                postcard::from_bytes(bytes).ok()
+            }
+            Delivery::Answered(..) | Delivery::Refused => None,
+        };
+        match answer {
+            Some(Answer::Changes { next, changes, .. }) if changes.is_empty() => {
+                self.from = self.from.max(next);
+                if let Some(form) = self.posts.on_answer(server, now) {
+                    self.send(server, form);
+                }
+            }
+            Some(Answer::Changes { .. }) => self.wake(Some(server)),
+            // The driver's read covers the changes that are skipped.
+            Some(Answer::Forgotten { from }) => {
+                self.from = self.from.max(Cursor { version: from, skip: 0 });
+                self.wake(None);
+            }
+            _ => self.posts.on_failure(server, now),
+        }
+    }
+
+    fn wake(&self, by: Option<SocketAddr>) {
+        self.shared.change(|state| (state.is_woken, state.woken_by) = (true, by));
     }
 }
 
@@ -94,7 +139,5 @@ impl fmt::Debug for Watcher {
     }
 }
 
-/// The delay before a request also goes to another server, in case the first died holding it.
-pub(super) const PACE: Duration = Duration::from_secs(1);
-/// How long a node holds a request for changes.
-const HOLD: Duration = Duration::from_secs(2);
+/// Requests per span. A lost one is not retried, so there are a few more than the polls they replace.
+const REQUESTS: u32 = 25;

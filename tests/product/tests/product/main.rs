@@ -30,6 +30,7 @@ mod snapshots;
 mod steady;
 mod storage;
 mod tokens;
+mod waiting_locks;
 mod warnings;
 mod watches;
 mod without_disks;
