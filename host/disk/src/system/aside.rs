@@ -1,8 +1,9 @@
 //! Replaces and deletes open files on file systems where an open file keeps its name.
 //!
 //! The node reads its snapshot until it learns of the next one, so the writer cannot close it. An
-//! open file can be renamed, though. While `NAME` is missing, `NAME.coracle-replaced` stands for
-//! it, so a crash at any step leaves either the old contents or the new ones.
+//! open file can be renamed, though, and Microsoft's "Closing and Deleting Files" advises that to
+//! free its name. While `NAME` is missing, `NAME.coracle-replaced` stands for it, so a crash at any
+//! step leaves either the old contents or the new ones.
 
 use std::fs;
 use std::io;

@@ -21,7 +21,12 @@ pub fn create_private(path: &Path) -> io::Result<()> {
     fs::create_dir_all(path)
 }
 
-/// Renames a file. Only NTFS replaces an open file in one step.
+/// Renames a file, even if it or its target is open.
+///
+/// The standard library opens files with `FILE_SHARE_DELETE`, which permits renaming them. It
+/// replaces an open target with `FILE_RENAME_POSIX_SEMANTICS`, under which the target's handles stay
+/// valid (`FileRenameInformationEx` in MS-FSCC). NTFS has that since Windows 10. Elsewhere access is
+/// denied, and nothing has changed.
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     let (from, to) = (from.as_ref(), to.as_ref());
     match fs::rename(from, to) {
