@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::DiskError;
-use crate::names::{DATABASE, END, LOCK, SNAPSHOT, STATE, STATE_NEW, segment_number};
+use crate::names::{DATABASE, END, LOCK, SNAPSHOT, STATE, STATE_NEW, is_ignored, segment_number};
 use crate::{set_aside, system};
 
 /// A flat directory of files, addressed by name.
@@ -338,13 +338,12 @@ fn sync_above(path: &Path, mut sync: impl FnMut(&Path) -> io::Result<()>) -> io:
 }
 
 /// Finds someone else's file in a directory that no node has used. Such a file might have a name
-/// that a node deletes. `lost+found` and hidden files do not count.
+/// that a node deletes.
 pub(crate) fn foreign(names: &[String]) -> Option<&String> {
     let is_ours = |name: &String| {
         [LOCK, STATE, SNAPSHOT, DATABASE].contains(&name.as_str()) || segment_number(name).is_some()
     };
-    let is_data = |name: &&String| *name != "lost+found" && !name.starts_with('.');
-    if names.iter().any(is_ours) { None } else { names.iter().find(is_data) }
+    if names.iter().any(is_ours) { None } else { names.iter().find(|name| !is_ignored(name)) }
 }
 
 /// Whether a node would resume from this file.

@@ -158,6 +158,8 @@ pub use later::Later;
 pub use medium::{Batch, Medium};
 #[doc(hidden)] // For `coracle-server`.
 pub use names::DATABASE;
+#[doc(hidden)] // For `coracle-server` and `coracle-host`.
+pub use names::is_ignored;
 pub use options::Options;
 pub use plan::Plan;
 #[doc(hidden)] // For `coracle-server`.

@@ -11,6 +11,16 @@ pub(crate) fn segment_number(name: &str) -> Option<u64> {
     (segment_name(number) == name).then_some(number)
 }
 
+/// Whether a directory that has this entry still counts as empty.
+///
+/// That holds for hidden files, and for what file systems and file managers create unasked.
+#[must_use]
+pub fn is_ignored(name: &str) -> bool {
+    name.starts_with('.')
+        || name == "lost+found"
+        || ["desktop.ini", "Thumbs.db"].iter().any(|other| name.eq_ignore_ascii_case(other))
+}
+
 pub(crate) const STATE: &str = "state";
 pub(crate) const STATE_NEW: &str = "state.new";
 pub(crate) const END: &str = "end";

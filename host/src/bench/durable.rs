@@ -5,6 +5,7 @@ use std::io::{self, Error};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use coracle_disk::is_ignored;
 use coracle_server::limits::MAX_NODES;
 use hdrhistogram::Histogram;
 
@@ -47,8 +48,10 @@ impl Folder {
             Error::new(error.kind(), why)
         };
         let is_made = match fs::read_dir(path) {
-            Ok(mut entries) => {
-                if entries.next().is_some() {
+            Ok(entries) => {
+                let entries: io::Result<Vec<_>> = entries.collect();
+                let entries = entries.map_err(|error| fail("read", &error))?;
+                if !entries.iter().all(|entry| entry.file_name().to_str().is_some_and(is_ignored)) {
                     return Err(Error::other(format!(
                         "nothing was measured: {} is not empty; name an empty or a missing \
                          directory",
@@ -177,3 +180,20 @@ impl SyncFloor {
 
 /// The size of a node's log segment.
 const FILE_BYTES: u64 = 4 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_file_manager_has_left_is_accepted_and_kept() {
+        let folder = tempfile::tempdir().unwrap();
+        for name in ["desktop.ini", "Thumbs.db", ".DS_Store"] {
+            fs::write(folder.path().join(name), name).unwrap();
+        }
+        Folder::take(folder.path()).unwrap().clear().unwrap();
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 3);
+        fs::create_dir(folder.path().join("node-1")).unwrap();
+        assert!(Folder::take(folder.path()).is_err());
+    }
+}

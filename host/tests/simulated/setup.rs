@@ -46,6 +46,18 @@ fn machines_find_each_other_by_name_without_flags() {
 }
 
 #[test]
+fn what_a_file_manager_has_left_is_not_taken_for_a_clusters_data() {
+    let mut a = Machine::new("a");
+    fs::create_dir(a.path("data")).unwrap();
+    for name in ["desktop.ini", "Thumbs.db", ".DS_Store"] {
+        fs::write(a.path(&format!("data/{name}")), name).unwrap();
+    }
+    succeeded(a.set_up(&["init"], ""));
+    a.start();
+    a.done(&["client", "set", "k", "v"]);
+}
+
+#[test]
 fn the_key_stays_secret() {
     let a = Machine::new("a");
     fs::write(a.path("cluster.key"), "earlier").unwrap();

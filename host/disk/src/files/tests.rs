@@ -1,10 +1,12 @@
-//! Which ancestors are synced, which failures are tolerated, and when a lock ends.
+//! Which directories are foreign, which ancestors are synced, which failures are tolerated, and when
+//! a lock ends.
 
 use std::fs;
 use std::io::{Error, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use super::{Directory, sync_above};
+use crate::Label;
 
 const DATA: &str = "/var/lib/coracle/4";
 
@@ -16,6 +18,26 @@ fn synced(refusing: &str, kind: ErrorKind) -> (Vec<PathBuf>, Option<ErrorKind>) 
         if parent == Path::new(refusing) { Err(Error::from(kind)) } else { Ok(()) }
     });
     (synced, done.err().map(|error| error.kind()))
+}
+
+#[test]
+fn what_a_file_manager_has_left_does_not_make_a_directory_foreign() {
+    for (name, is_usable) in [
+        ("desktop.ini", true),
+        ("Desktop.ini", true),
+        ("Thumbs.db", true),
+        (".DS_Store", true),
+        ("settings.ini", false),
+        ("Thumbs.db.old", false),
+    ] {
+        let path = std::env::temp_dir().join(format!("coracle-{name}-{}", std::process::id()));
+        fs::create_dir(&path).unwrap();
+        fs::write(path.join(name), name).unwrap();
+        assert_eq!(Label::read(&path).is_ok(), is_usable, "{name}");
+        assert_eq!(Directory::take(&path).is_ok(), is_usable, "{name}");
+        assert_eq!(fs::read_to_string(path.join(name)).unwrap(), name);
+        fs::remove_dir_all(path).unwrap();
+    }
 }
 
 #[test]

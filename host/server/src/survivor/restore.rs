@@ -9,7 +9,7 @@ use coracle::{
     Address, EntryId, Epoch, HardState, Incarnation, LogSize, Member, MemberId, Members, NodeId,
     Raft, Saved, Sizes, StateMachine, encode_members,
 };
-use coracle_disk::{Batch, Directory, DiskError, Files, Identity, Medium};
+use coracle_disk::{Batch, Directory, DiskError, Files, Identity, Medium, is_ignored};
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 
@@ -132,7 +132,7 @@ impl Restore {
         let existing = path.ancestors().nth(missing).unwrap_or(&path);
         let owner = self.owner.map_or_else(|| Owner::of(existing), Ok)?;
         let directory = Directory::take(&path)?;
-        let is_data = |name: &String| !name.starts_with('.') && !IGNORED.contains(&name.as_str());
+        let is_data = |name: &String| !is_ignored(name) && name != LOCK;
         if let Some(name) = directory.list()?.into_iter().filter(is_data).min() {
             let path = self.path.display();
             return Err(
@@ -216,4 +216,3 @@ pub fn move_up(path: &Path, directory: &Directory) -> Result<(), Box<dyn Error>>
 const STORED: Incarnation = Incarnation(0xd15c << 48 | 1);
 const _: () = assert!(STORED.is_stored());
 const LOCK: &str = "lock";
-const IGNORED: [&str; 2] = [LOCK, "lost+found"];

@@ -163,6 +163,17 @@ fn a_restored_directory_holds_the_state_far_beyond_the_old_log() {
 }
 
 #[test]
+fn what_a_file_manager_has_left_does_not_block_a_restore() {
+    let folder = tempfile::tempdir().unwrap();
+    for name in ["desktop.ini", "Thumbs.db", ".DS_Store"] {
+        fs::write(folder.path().join(name), name).unwrap();
+    }
+    let last = EntryId { term: Term(1), index: Index(1) };
+    Restore::new(folder.path(), 1).run(Sum::<1>(5), last).unwrap();
+    assert_eq!(open(&folder).unwrap().0.machine().0, 5);
+}
+
+#[test]
 fn a_restore_that_was_interrupted_is_not_taken_for_an_empty_directory() {
     let folder = tempfile::tempdir().unwrap();
     let last = EntryId { term: Term(1), index: Index(1) };
