@@ -100,6 +100,7 @@ const LONG: &[(&str, &str)] = &[
     ("tests/run soak", "soak"),
     ("tests/run systems", "systems"),
     ("tests/run wine", "wine"),
+    ("tests/run wine-tests", "wine-tests"),
 ];
 
 /// It writes the measured figures of its page, and is run for that alone.
