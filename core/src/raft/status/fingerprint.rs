@@ -64,12 +64,28 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.add_time(&mut hash, self.reads.resend_at());
         self.inquiry.fingerprint_words().into_iter().for_each(|word| hash.add(word));
         self.add_role(&mut hash);
+        #[cfg(feature = "alloc")]
+        self.add_host_reports(&mut hash);
         hash.add(match self.fault {
             Fault::None => 0,
             Fault::Found(_) => 1,
             Fault::Reported(_) => 2,
         });
         hash.value()
+    }
+
+    /// Hashes what only a host tells a node. Until it does, the hash equals that on a board.
+    #[cfg(feature = "alloc")]
+    fn add_host_reports(&self, hash: &mut Hash) {
+        let Self { floor, has_checkpoints, is_machine_behind, approval, .. } = *self;
+        let flags = [floor.is_some(), has_checkpoints, is_machine_behind, approval.is_some()];
+        if flags.contains(&true) {
+            flags.into_iter().for_each(|flag| hash.add(flag.into()));
+            let floor = floor.unwrap_or_default();
+            hash.add(floor.term.0);
+            hash.add(floor.index.0);
+            add_member(hash, approval.flatten().unwrap_or_default());
+        }
     }
 
     fn add_role(&self, hash: &mut Hash) {

@@ -1,7 +1,7 @@
 //! Model checkers treat nodes with equal fingerprints as one. So the fingerprint must cover all of
 //! a node's state, except the fields listed here.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt::Debug;
 
 use coracle::message::{Hello, HelloReply, Message, ReadRequest, Standing};
@@ -13,6 +13,7 @@ use crate::support::harness::{
     handover_vote, heartbeat, matched, member, mismatch, pre_granted_in, pre_vote, refused,
     timeout_now, vote, voters,
 };
+use crate::support::scripted::Scripted;
 
 /// Reports, randomness, round-trip estimates, times that may have passed, and numbers that matter
 /// only relative to others.
@@ -122,6 +123,26 @@ fn a_single_thing_that_a_node_remembers_makes_another_fingerprint() {
         says(bench, life(ONE, 5), nonce);
         says(bench, life(THREE, 5), nonce);
     });
+}
+
+#[test]
+fn what_a_host_reports_makes_another_fingerprint() {
+    let reports: [fn(&mut Scripted); 6] = [
+        |_| {},
+        |leader| leader.node.approve_recruit(None),
+        |leader| leader.node.approve_recruit(Some(member(ONE))),
+        |leader| leader.node.approve_recruit(Some(member(THREE))),
+        |leader| leader.node.storage_mut().floor = Some(at(0, 0)),
+        |_| {},
+    ];
+    let prints = reports.map(|report| {
+        let mut leader = Scripted::new(voters(3));
+        report(&mut leader);
+        leader.poll();
+        leader.node.raft().fingerprint()
+    });
+    assert_eq!(prints[0], prints[5]);
+    assert_eq!(HashSet::from(prints).len(), 5);
 }
 
 /// Two clones with almost the same history.
