@@ -17,6 +17,7 @@ pub mod rebinding;
 pub mod removal;
 pub mod small_members;
 pub mod stalled_worker;
+mod survey;
 pub mod witnesses;
 
 use std::io;

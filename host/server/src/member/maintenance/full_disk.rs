@@ -7,25 +7,24 @@
 use coracle::{Condition, NodeId, Part, RoleName, StateMachine, Status, Storage, Ticks, Timing};
 use log::warn;
 
-use crate::inquiry::{BRIEFLY, Inquiries, Statuses, Task};
+use super::survey::Survey;
+use crate::inquiry::Inquiries;
 use crate::member::contacts::Contacts;
 use crate::platform::HostNode;
 
 /// A leader's search for a successor.
 pub struct FullDisk {
-    inquiries: Inquiries,
+    survey: Survey,
     /// How long the disk may be full.
     tolerance: Ticks,
     /// Since when it leads without having committed an entry.
     new_since: Option<Ticks>,
-    ask_at: Ticks,
-    statuses: Task<Statuses>,
 }
 
 impl FullDisk {
     pub const fn new(timing: Timing, inquiries: Inquiries) -> Self {
         let tolerance = timing.election_max.times(TIMEOUTS);
-        Self { inquiries, tolerance, new_since: None, ask_at: Ticks(0), statuses: Task::NONE }
+        Self { survey: Survey::new(inquiries, tolerance.times(PAUSE)), tolerance, new_since: None }
     }
 
     pub fn update<M: StateMachine>(
@@ -44,16 +43,11 @@ impl FullDisk {
             && node.storage().full_for() >= self.tolerance
             && node.status().health.is_some_and(|health| health.is_full);
         if !is_full && !is_blocked {
-            self.statuses = Task::NONE;
+            self.survey.cancel();
             return;
         }
         let voters = || contacts.others(node, |it| it.part == Part::Voter);
-        if now >= self.ask_at && !self.statuses.is_running() {
-            self.ask_at = now.plus(self.tolerance.times(PAUSE));
-            let (voters, inquiries) = (voters(), self.inquiries.clone());
-            self.statuses = Task::new(async move { inquiries.statuses_of(&voters, BRIEFLY).await });
-        }
-        let Some(told) = self.statuses.poll() else { return };
+        let Some(told) = self.survey.poll(now, voters) else { return };
         let is_incomplete = told.len() < voters().len();
         let epoch = raft.hard_state().epoch;
         let mut others: Vec<&Status> = told.values().filter(|it| it.epoch == epoch).collect();
@@ -72,7 +66,7 @@ impl FullDisk {
             warn!("Node {id} hands leadership over to node {to}: its own disk is full");
         } else if is_incomplete {
             // A missing answer may only be late, as after the restart of a sealed member.
-            self.ask_at = self.ask_at.min(now.plus(Ticks(self.tolerance.0 / TIMEOUTS)));
+            self.survey.ask_by(now.plus(Ticks(self.tolerance.0 / TIMEOUTS)));
         }
     }
 }

@@ -10,29 +10,22 @@ use std::collections::BTreeSet;
 use coracle::{Index, Member, NodeId, RoleName, StateMachine, Ticks};
 use log::warn;
 
-use crate::inquiry::{BRIEFLY, Inquiries, Statuses, Task};
+use super::survey::Survey;
+use crate::inquiry::Inquiries;
 use crate::member::contacts::Contacts;
 use crate::platform::HostNode;
 
 pub struct Overflow {
-    inquiries: Inquiries,
+    survey: Survey,
     /// The servers that last answered with an earlier version, once all have been asked.
     earlier: Option<BTreeSet<NodeId>>,
-    ask_at: Ticks,
-    statuses: Task<Statuses>,
     /// The end of the log when the member started.
     last_at_start: Option<Index>,
 }
 
 impl Overflow {
     pub const fn new(inquiries: Inquiries) -> Self {
-        Self {
-            inquiries,
-            earlier: None,
-            ask_at: Ticks(0),
-            statuses: Task::NONE,
-            last_at_start: None,
-        }
+        Self { survey: Survey::new(inquiries, INTERVAL), earlier: None, last_at_start: None }
     }
 
     /// `is_failing` says whether the last snapshot was discarded, and `has_earlier` whether the log
@@ -45,7 +38,9 @@ impl Overflow {
         now: Ticks,
     ) {
         if !is_failing {
-            (self.earlier, self.ask_at, self.statuses) = (None, now, Task::NONE);
+            self.earlier = None;
+            self.survey.cancel();
+            self.survey.ask_by(now);
         }
         let is_needed = is_failing && !has_earlier && self.is_upgraded(node, contacts, now);
         let (base, applied) = (node.raft().base().index, node.raft().applied());
@@ -76,12 +71,7 @@ impl Overflow {
         now: Ticks,
     ) -> bool {
         let is_server = |it: &Member| !it.is_witness();
-        if now >= self.ask_at && !self.statuses.is_running() {
-            self.ask_at = now.plus(INTERVAL);
-            let (asked, inquiries) = (contacts.others(node, is_server), self.inquiries.clone());
-            self.statuses = Task::new(async move { inquiries.statuses_of(&asked, BRIEFLY).await });
-        }
-        if let Some(statuses) = self.statuses.poll() {
+        if let Some(statuses) = self.survey.poll(now, || contacts.others(node, is_server)) {
             let earlier = self.earlier.get_or_insert_default();
             for status in statuses.values() {
                 match status.version().numbers() < FIRST_VERSION {

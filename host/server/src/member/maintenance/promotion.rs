@@ -5,21 +5,20 @@
 
 use coracle::{Index, Member, Part, RoleName, StateMachine, Ticks};
 
-use crate::inquiry::{BRIEFLY, Inquiries, Statuses, Task};
+use super::survey::Survey;
+use crate::inquiry::Inquiries;
 use crate::member::contacts::Contacts;
 use crate::platform::HostNode;
 
 pub struct Promotion {
-    inquiries: Inquiries,
-    ask_at: Ticks,
-    statuses: Task<Statuses>,
+    survey: Survey,
     /// Counts the rounds, so that the recruits get the approval in turn.
     round: usize,
 }
 
 impl Promotion {
     pub const fn new(inquiries: Inquiries) -> Self {
-        Self { inquiries, ask_at: Ticks(0), statuses: Task::NONE, round: 0 }
+        Self { survey: Survey::new(inquiries, INTERVAL), round: 0 }
     }
 
     pub fn update<M: StateMachine>(
@@ -34,16 +33,12 @@ impl Promotion {
         let is_recruit = |it: &Member| it.part == Part::Recruit && !it.is_witness();
         let raft = node.raft();
         if raft.role() != RoleName::Leader || !raft.configuration().members.iter().any(is_recruit) {
-            self.statuses = Task::NONE;
+            self.survey.cancel();
             return node.approve_recruit(None);
         }
-        if now >= self.ask_at && !self.statuses.is_running() {
-            self.ask_at = now.plus(INTERVAL);
-            let (recruits, inquiries) = (contacts.others(node, is_recruit), self.inquiries.clone());
-            self.statuses =
-                Task::new(async move { inquiries.statuses_of(&recruits, BRIEFLY).await });
-        }
-        let Some(statuses) = self.statuses.poll() else { return };
+        let Some(statuses) = self.survey.poll(now, || contacts.others(node, is_recruit)) else {
+            return;
+        };
         // A member that is importing reports no applied entry, and one below our base may yet have to.
         let needed = node.raft().base().index.max(Index(1));
         let able: Vec<_> = statuses.values().filter(|it| it.applied >= needed).collect();

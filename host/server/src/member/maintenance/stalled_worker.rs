@@ -8,29 +8,26 @@
 use coracle::{Condition, Index, Part, RoleName, StateMachine, Status, Ticks};
 use log::warn;
 
-use crate::inquiry::{BRIEFLY, Inquiries, Statuses, Task};
+use super::survey::Survey;
+use crate::inquiry::Inquiries;
 use crate::member::contacts::Contacts;
 use crate::platform::HostNode;
 
 pub struct StalledWorker {
-    inquiries: Inquiries,
+    survey: Survey,
     is_stalled: bool,
     /// The count of refused snapshots, and whether the last was an export that a follower waits for.
     refused: u32,
     lacks_export: bool,
-    ask_at: Ticks,
-    statuses: Task<Statuses>,
 }
 
 impl StalledWorker {
     pub const fn new(inquiries: Inquiries) -> Self {
         Self {
-            inquiries,
+            survey: Survey::new(inquiries, INTERVAL),
             is_stalled: false,
             refused: 0,
             lacks_export: false,
-            ask_at: Ticks(0),
-            statuses: Task::NONE,
         }
     }
 
@@ -57,16 +54,11 @@ impl StalledWorker {
             && !node.raft().is_transfer_advancing();
         let is_unfit = is_stalled || node.machine().is_importing() || self.lacks_export;
         if node.raft().role() != RoleName::Leader || !is_unfit {
-            self.statuses = Task::NONE;
+            self.survey.cancel();
             return;
         }
-        if now >= self.ask_at && !self.statuses.is_running() {
-            self.ask_at = now.plus(INTERVAL);
-            let voters = contacts.others(node, |it| it.part == Part::Voter && !it.is_witness());
-            let inquiries = self.inquiries.clone();
-            self.statuses = Task::new(async move { inquiries.statuses_of(&voters, BRIEFLY).await });
-        }
-        let Some(statuses) = self.statuses.poll() else { return };
+        let voters = || contacts.others(node, |it| it.part == Part::Voter && !it.is_witness());
+        let Some(statuses) = self.survey.poll(now, voters) else { return };
         let raft = node.raft();
         let (needed, why) = if is_stalled {
             let last = node.machine().last_executing().unwrap_or(raft.applied().next());
