@@ -12,13 +12,16 @@ use crate::platform::HostNode;
 
 pub struct Promotion {
     survey: Survey,
+    /// What a recruit must have applied. It is fixed when a round begins: a silent recruit delays
+    /// the round's end, and meanwhile a busy log's base passes the others' answers.
+    needed: Index,
     /// Counts the rounds, so that the recruits get the approval in turn.
     round: usize,
 }
 
 impl Promotion {
     pub const fn new(inquiries: Inquiries) -> Self {
-        Self { survey: Survey::new(inquiries, INTERVAL), round: 0 }
+        Self { survey: Survey::new(inquiries, INTERVAL), needed: Index::ZERO, round: 0 }
     }
 
     pub fn update<M: StateMachine>(
@@ -36,12 +39,14 @@ impl Promotion {
             self.survey.cancel();
             return node.approve_recruit(None);
         }
-        let Some(statuses) = self.survey.poll(now, || contacts.others(node, is_recruit)) else {
-            return;
+        let recruits = || {
+            // A member that is importing reports no applied entry, and one below our base may yet
+            // have to import.
+            self.needed = raft.base().index.max(Index(1));
+            contacts.others(node, is_recruit)
         };
-        // A member that is importing reports no applied entry, and one below our base may yet have to.
-        let needed = node.raft().base().index.max(Index(1));
-        let able: Vec<_> = statuses.values().filter(|it| it.applied >= needed).collect();
+        let Some(statuses) = self.survey.poll(now, recruits) else { return };
+        let able: Vec<_> = statuses.values().filter(|it| it.applied >= self.needed).collect();
         self.round = self.round.wrapping_add(1);
         node.approve_recruit(self.round.checked_rem(able.len()).map(|turn| able[turn].member));
     }
