@@ -366,6 +366,19 @@ impl HostStorage {
         move || files.as_ref()?.free()
     }
 
+    /// Returns a function for a snapshot's thread to call before it fails with `Full`, if the
+    /// cause is not a lack of space.
+    pub(crate) fn snapshot_abandoner(&self) -> impl Fn() + Send + Sync + use<> {
+        let abandon =
+            if let Self::Disk(timed) = self { Some(timed.unsaved.abandoner()) } else { None };
+        move || abandon.iter().for_each(|abandon| abandon())
+    }
+
+    /// Whether that was called for the latest snapshot.
+    pub(crate) fn is_snapshot_abandoned(&self) -> bool {
+        matches!(self, Self::Disk(timed) if timed.unsaved.is_abandoned())
+    }
+
     /// Opens the last `bytes` of the directory's snapshot.
     pub(crate) fn end_of_snapshot(&self, bytes: u64) -> io::Result<impl Source + Send + use<>> {
         let Self::Disk(timed) = self else { return Err(io::ErrorKind::NotFound.into()) };
@@ -562,6 +575,7 @@ impl Timed {
     ) -> Result<Saving, DiskError> {
         let contents =
             &|sink: &mut dyn Sink| verifier::write(self.verifier.as_ref(), contents, sink);
+        self.unsaved.on_begun();
         let saving =
             self.saving.start(self.clock, || self.disk.save_snapshot(snapshot, contents))?;
         self.overflow.on_submitted(snapshot.base.index);

@@ -39,6 +39,8 @@ pub struct Keeper<D: Database> {
     unsynced: Option<Ticks>,
     is_syncing: bool,
     free_space: Arc<dyn Fn() -> Option<u64> + Send + Sync>,
+    /// Tells the storage that an export has failed, although the disk had space.
+    abandon: Arc<dyn Fn() + Send + Sync>,
 }
 
 #[derive(Clone, Default)]
@@ -75,6 +77,7 @@ impl<D: Database> Keeper<D> {
             unsynced: None,
             is_syncing: false,
             free_space: Arc::new(|| None),
+            abandon: Arc::new(|| ()),
         }
     }
 
@@ -166,6 +169,7 @@ impl<D: Database> Backend for Keeper<D> {
         storage.allow_long_log(self.options.log_bytes);
         storage.expect_checkpoints(self.options.kept_log_bytes);
         self.free_space = Arc::new(storage.free_space());
+        self.abandon = Arc::new(storage.snapshot_abandoner());
         // Only committed entries were executed, and the stored commit index may be lower.
         if let Some(hard) = &mut recovered.hard {
             hard.commit = hard.commit.max(self.resumed_at.min(recovered.last.index));
@@ -305,6 +309,7 @@ impl<D: Database> Backend for Keeper<D> {
         let (view, engine, subject) = (Mutex::new(view), Arc::clone(&self.engine), self.about(""));
         let (free_space, reserve) =
             (Arc::clone(&self.free_space), 4 * self.options.log_bytes as u64);
+        let abandon = Arc::clone(&self.abandon);
         Later::new(move |mut sink| {
             snapshot::write(&head, &mut sink)?;
             if !head.is_export {
@@ -312,7 +317,10 @@ impl<D: Database> Backend for Keeper<D> {
             }
             let view = view.lock().unwrap_or_else(PoisonError::into_inner).take().ok_or(Full)?;
             let has_room = || free_space().is_none_or(|free| free >= reserve);
-            write_rows(view, sink, &engine, &has_room).map_err(|why| {
+            write_rows(view, sink, &engine, &has_room).map_err(|Unexported { why, is_full }| {
+                if !is_full {
+                    abandon();
+                }
                 if !engine.is_cancelled() {
                     error!("{subject}cannot be exported, so a member cannot catch up: {why}");
                 }
@@ -332,31 +340,39 @@ impl<D: Database> Drop for Keeper<D> {
     }
 }
 
+/// Why an export has failed, and whether a lack of space was the cause.
+struct Unexported {
+    why: String,
+    is_full: bool,
+}
+
 /// Gives up before the disk is full, since the database's next transaction would fail then.
 fn write_rows<D: Database>(
     view: D::View,
     sink: &mut dyn Sink,
     engine: &Engine<D>,
     has_room: &dyn Fn() -> bool,
-) -> Result<(), String> {
-    let mut unchecked = 0;
+) -> Result<(), Unexported> {
+    let (mut unchecked, mut is_full) = (0, false);
     let mut write = |bytes: &[u8]| -> super::Result<()> {
         unchecked += bytes.len();
-        let is_full = unchecked >= CHECKED_BYTES && {
+        is_full |= unchecked >= CHECKED_BYTES && {
             unchecked = 0;
             !has_room()
         };
         if engine.is_cancelled() {
             return Err("the member is ending".into());
         }
-        if is_full || sink.write(bytes).is_err() {
+        is_full = is_full || sink.write(bytes).is_err();
+        if is_full {
             return Err("the disk has no space for the export".into());
         }
         Ok(())
     };
     caught(|| rows::export::<D>(view, &mut write))
-        .map_err(|why| format!("`export` has panicked: {why}"))?
-        .map_err(|why| why.to_string())
+        .map_err(|why| format!("`export` has panicked: {why}"))
+        .and_then(|exported| exported.map_err(|why| why.to_string()))
+        .map_err(|why| Unexported { why, is_full })
 }
 
 fn read_head<D: Database>(source: &mut impl Source) -> Result<Head, String> {

@@ -173,7 +173,7 @@ impl Logger {
         self.tell_room(id, node.storage().is_log_full(), now);
         self.tell_wait(id, node.storage().unwritten_for());
         self.tell_refusal(id, raft.counters());
-        self.unsaved.update(id, raft.counters(), node.storage().is_durable());
+        self.unsaved.update(id, raft.counters(), node.storage());
         let (role, leader) = (raft.role(), raft.leader());
         if self.role != Some(role) {
             info!("Node {id} is {role} in term {}", raft.term());

@@ -1,6 +1,9 @@
 //! Notices a snapshot that makes no progress. A node with a full log writes nothing else that could
 //! show a hang.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use coracle::Ticks;
 
 use super::clock::Clock;
@@ -10,6 +13,8 @@ use crate::datagram::traffic::Traffic;
 pub struct Unsaved {
     submitted: Option<Ticks>,
     refused_after: Option<Ticks>,
+    /// Whether the state machine has given the latest snapshot up, although the disk had space.
+    is_abandoned: Arc<AtomicBool>,
     /// Counts the disk's syncs, of which a snapshot makes several per megabyte.
     traffic: Traffic,
     /// That count, and when it last changed.
@@ -18,8 +23,24 @@ pub struct Unsaved {
 }
 
 impl Unsaved {
-    pub const fn new(traffic: Traffic) -> Self {
-        Self { submitted: None, refused_after: None, traffic, syncs: 0, progress: Ticks(0) }
+    pub fn new(traffic: Traffic) -> Self {
+        let (is_abandoned, progress) = (Arc::default(), Ticks(0));
+        Self { submitted: None, refused_after: None, is_abandoned, traffic, syncs: 0, progress }
+    }
+
+    /// Returns a function with which the snapshot's thread says that the disk is not at fault.
+    pub fn abandoner(&self) -> impl Fn() + Send + Sync + use<> {
+        let is_abandoned = Arc::clone(&self.is_abandoned);
+        move || is_abandoned.store(true, Ordering::SeqCst)
+    }
+
+    pub fn is_abandoned(&self) -> bool {
+        self.is_abandoned.load(Ordering::SeqCst)
+    }
+
+    /// Must precede the start of the snapshot's thread.
+    pub fn on_begun(&self) {
+        self.is_abandoned.store(false, Ordering::SeqCst);
     }
 
     pub fn on_submitted(&mut self, clock: Clock) {
@@ -28,7 +49,7 @@ impl Unsaved {
 
     pub fn on_outcome(&mut self, is_refused: bool, clock: Clock) {
         let took = clock.since(self.submitted.take());
-        self.refused_after = is_refused.then_some(took);
+        self.refused_after = (is_refused && !self.is_abandoned()).then_some(took);
     }
 
     pub fn check_progress(&mut self, clock: Clock) {

@@ -1,10 +1,11 @@
 //! Warns when there is no space for a snapshot of the node's own state.
 
-use coracle::{Counters, NodeId};
+use coracle::{Counters, NodeId, Storage};
 use log::warn;
 
 use super::HANDS_OVER;
 use crate::guards::fault::Fault;
+use crate::storage::HostStorage;
 
 /// The state of the warning.
 pub struct Unsaved {
@@ -21,7 +22,8 @@ impl Unsaved {
     }
 
     /// Warns once, since the node retries constantly, and logs when there is space again.
-    pub fn update(&mut self, id: NodeId, counters: &Counters, is_durable: bool) {
+    pub fn update(&mut self, id: NodeId, counters: &Counters, storage: &HostStorage) {
+        let is_durable = storage.is_durable();
         let Counters { snapshots_saved: saved, snapshots_refused: refused, .. } = *counters;
         if self.told.take_if(|before| *before != saved).is_some() {
             let place = if is_durable { "disk" } else { "memory" };
@@ -30,6 +32,7 @@ impl Unsaved {
         if std::mem::replace(&mut self.refused, refused) != refused
             && self.told.is_none()
             && self.bad_snapshot.get().is_none()
+            && !storage.is_snapshot_abandoned()
         {
             self.told = Some(saved);
             if !is_durable {
