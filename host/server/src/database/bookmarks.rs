@@ -6,6 +6,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use coracle::{EntryId, Incarnation, Index};
+use postcard::ser_flavors::Size;
 use serde::{Deserialize, Serialize};
 
 use super::batch::Bookmark;
@@ -90,7 +91,11 @@ impl Bookmarks {
         while self.unused > lowest && self.free.remove(&(self.unused - 1)) {
             self.unused -= 1;
         }
-        let bytes = append(vec![FORMAT], &(key, mark, responses));
+        let contents = (key, mark, responses);
+        let length = postcard::serialize_with_flavor(&contents, Size::default());
+        let mut bytes = Vec::with_capacity(1 + length.expect("our types have known lengths"));
+        bytes.push(FORMAT);
+        let bytes = append(bytes, &contents);
         Bookmark { key, bytes, obsolete: self.unused..end }
     }
 }

@@ -53,6 +53,8 @@ pub struct Encoded<T> {
 /// An encoded value. It is copied for a [comparison](Self::read), unless it is owned.
 pub struct Document<'a> {
     bytes: Cow<'a, [u8]>,
+    /// That of the value, without the notes.
+    length: usize,
     has_marks: bool,
     notes: Option<Notes>,
 }
@@ -132,8 +134,9 @@ fn annotate<T: Serialize + DeserializeOwned>(
 ) -> Result<Encoded<T>, String> {
     let Writer { mut bytes, names, has_marks, .. } = writer;
     bytes.shrink_to_fit();
-    let decoded =
-        decode_at(root, &bytes).map_err(|why| format!("it cannot be read back: {why}"))?;
+    let decoded = Item::first(&bytes)
+        .and_then(|whole| decode_at(root, whole))
+        .map_err(|why| format!("it cannot be read back: {why}"))?;
     if is_other_variant(value, &decoded, &bytes) {
         return Err(format!("{ANOTHER_VALUE}, at `{root}`"));
     }
@@ -200,8 +203,7 @@ fn decode_altered<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
 }
 
 /// Like [`decode`], but the error for a state, which is large, says how far it was read.
-fn decode_at<T: DeserializeOwned>(root: &str, bytes: &[u8]) -> Result<T, String> {
-    let whole = Item::first(bytes)?;
+fn decode_at<T: DeserializeOwned>(root: &str, whole: Item<'_>) -> Result<T, String> {
     reader::read(whole).map_err(|(why, end)| match whole.keys_before(end) {
         keys if root == STATE && !keys.is_empty() => {
             format!("{why}, near `{root}.{}`", keys.join("."))
@@ -217,7 +219,7 @@ impl<'a> Document<'a> {
         let (length, has_marks) = (value.bytes.len(), value.has_marks);
         let notes = (length < bytes.len()).then(|| Notes::parse(&bytes, length)).transpose();
         let notes = notes.map_err(|error| format!("its notes are damaged: {error}"))?;
-        Ok(Self { bytes, has_marks, notes })
+        Ok(Self { bytes, length, has_marks, notes })
     }
 
     /// Whether version 0.1.0 wrote it.
@@ -235,7 +237,8 @@ impl<'a> Document<'a> {
         &mut self,
         rules: Rules<'_>,
     ) -> Result<(T, Findings), String> {
-        let decoded = decode_at(rules.root, &self.bytes)?;
+        let whole = Item { at: 0, bytes: &self.bytes[..self.length], has_marks: self.has_marks };
+        let decoded = decode_at(rules.root, whole)?;
         let notes = self.notes.as_ref();
         if rules.stamp.is_some() && notes.and_then(|notes| notes.writer) == rules.stamp {
             return Ok((decoded, Findings::default()));

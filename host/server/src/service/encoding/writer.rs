@@ -19,7 +19,8 @@ pub struct Writer {
     pub bytes: Vec<u8>,
     pub names: Names,
     pub has_marks: bool,
-    defaults: Rc<Defaults>,
+    /// An empty `Rc` would cost each response an allocation.
+    defaults: Option<Rc<Defaults>>,
     sample: Option<Sample>,
     /// A field, and its values so far, except those inside another one.
     watched: Option<(Field, Vec<DefaultValue>)>,
@@ -92,7 +93,7 @@ struct Position {
 
 impl Writer {
     pub fn with_defaults(defaults: Rc<Defaults>) -> Self {
-        Self { defaults, ..Self::default() }
+        Self { defaults: Some(defaults), ..Self::default() }
     }
 
     /// A writer that shortens collections to this many elements, without losing any field.
@@ -184,7 +185,7 @@ impl Writer {
         let bytes = &self.bytes[at..];
         let has_parts =
             || matches!(Head::read(&mut &*bytes), Some(Head::Array(1..) | Head::Map(1..)));
-        self.defaults.get(&field).is_some_and(|default| {
+        self.defaults.as_ref().and_then(|it| it.get(&field)).is_some_and(|default| {
             let may_be_reordered = default.bytes.len() == bytes.len() && has_parts();
             default.bytes == bytes || may_be_reordered && digest(value) == Some(default.digest)
         })
