@@ -37,11 +37,13 @@ impl Checkpoints {
     }
 
     pub fn is_due(&mut self, position: &Position, (bytes, transactions): Totals) -> bool {
-        let Position { now, applied, log, is_sending, is_advancing } = *position;
+        let Position { now, applied, log, is_log_long, is_sending, is_advancing } = *position;
         (self.now, self.is_sending) = (now, is_sending);
-        self.is_due = bytes - self.stored_totals.0 >= MAX_BYTES.min(log.bytes() as u64 / 4)
+        // A sync writes every changed page, so it comes early only if the log needs the space.
+        let parts = if is_log_long { 1 } else { 4 };
+        self.is_due = bytes - self.stored_totals.0 >= MAX_BYTES.min(log.bytes() as u64 / parts)
             || transactions - self.stored_totals.1 >= MAX_TRANSACTIONS
-            || applied.since(self.covered) >= MAX_ENTRIES.min(log.slots() as u64 / 4);
+            || applied.since(self.covered) >= MAX_ENTRIES.min(log.slots() as u64 / parts);
         if is_advancing {
             self.export_used_at = now;
         }
@@ -119,6 +121,7 @@ mod tests {
                 now: Ticks(second * 1_000_000),
                 applied: Index(second * MAX_ENTRIES),
                 log: LogSize::new(1 << 20, 1 << 10),
+                is_log_long: true,
                 is_sending,
                 is_advancing: is_sending && is_advancing,
             };
@@ -132,6 +135,17 @@ mod tests {
             state.on_saved(Some(position.applied));
         }
         (exports, checkpoints)
+    }
+
+    #[test]
+    fn a_long_log_needs_a_quarter_of_the_checkpoints() {
+        let log = LogSize::new(1 << 20, 1 << 10);
+        for (is_log_long, bytes) in [(false, 1 << 18), (true, 1 << 20)] {
+            let (now, applied, is_sending, is_advancing) = (Ticks(0), Index(1), false, false);
+            let position = Position { now, applied, log, is_log_long, is_sending, is_advancing };
+            let is_due = |bytes| Checkpoints::default().is_due(&position, (bytes, 1));
+            assert_eq!([bytes - 1, bytes].map(is_due), [false, true]);
+        }
     }
 
     #[test]

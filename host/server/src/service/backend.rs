@@ -66,6 +66,8 @@ pub struct Position {
     pub now: Ticks,
     pub applied: Index,
     pub log: LogSize,
+    /// Whether the log in memory can drop entries without a checkpoint.
+    pub is_log_long: bool,
     /// Whether the stored snapshot is being sent, and whether a follower accepts its chunks.
     pub is_sending: bool,
     pub is_advancing: bool,

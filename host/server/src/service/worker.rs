@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use coracle::{Index, Ticks};
+use coracle::{Index, Storage, Ticks};
 
 use super::backend::Position;
 use super::pipeline::Pipeline;
@@ -101,6 +101,7 @@ fn is_checkpoint_due<S: Service>(node: &mut HostNode<Replica<S>>) -> bool {
         now,
         applied: raft.applied(),
         log: raft.sizes().log,
+        is_log_long: node.storage().keeps_long_log(),
         is_sending: raft.is_sending_snapshot(),
         is_advancing: raft.is_transfer_advancing(),
     };
