@@ -138,6 +138,8 @@ pub struct Network {
     pub counts: NetworkCounts,
     /// The rate limit of links, if any.
     pub narrowness: Option<Narrowness>,
+    /// Longer datagrams are dropped, as a tunnel may do.
+    pub mtu: usize,
     /// The links that drop or hold some kinds of messages.
     pub filters: Filters,
     /// Each link's current interval, and its datagram count in that interval.
@@ -159,6 +161,7 @@ impl Network {
             blocked: [0; NODES],
             chance,
             narrowness: None,
+            mtu: usize::MAX,
             filters: Filters::default(),
             taken: [[(0, 0); NODES]; NODES],
         }
@@ -193,7 +196,7 @@ impl Network {
     ) {
         self.counts.sent += 1;
         let conditions = self.conditions;
-        if self.is_cut(from, to) {
+        if self.is_cut(from, to) || datagram.len() > self.mtu {
             self.counts.blocked += 1;
             return;
         }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 pub enum Mistake {
     None,
     CountsBatches,
+    FailsToExport,
     KeepsFailedWrites,
     KeepsOldRows,
     LosesBookmarks,
@@ -64,7 +65,7 @@ impl Database for Counters {
     const NAME: &str = "counters";
     type Command = Command;
     type Response = Option<u64>;
-    type View = BTreeMap<u64, u64>;
+    type View = (BTreeMap<u64, u64>, Mistake);
 
     fn apply(&self, batch: Batch<'_, Self>) -> Result<()> {
         let (mut stored, must_sync) = (self.tables.lock().unwrap(), batch.must_sync());
@@ -98,10 +99,13 @@ impl Database for Counters {
     }
 
     fn view(&self) -> Result<Self::View> {
-        Ok(self.tables.lock().unwrap().counters.clone())
+        Ok((self.tables.lock().unwrap().counters.clone(), self.mistake))
     }
 
-    fn export(view: Self::View, to: &mut Export<'_>) -> Result<()> {
+    fn export((view, mistake): Self::View, to: &mut Export<'_>) -> Result<()> {
+        if mistake == Mistake::FailsToExport {
+            return Err("out of paper".into());
+        }
         view.iter().try_for_each(|row| to.write(&row))
     }
 

@@ -1,8 +1,11 @@
 //! The simulation of a database passes a sound one, and finds the usual mistakes.
 
 mod counters;
+mod scenarios;
+mod site;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use coracle_server::Service;
 use coracle_testing::{DatabaseSimulation, Simulation};
@@ -20,8 +23,8 @@ fn generate(random: &mut coracle_testing::Random, counters: &BTreeMap<u64, u64>)
 }
 
 fn simulation(mistake: Mistake) -> DatabaseSimulation<Counters> {
-    DatabaseSimulation::new(move |folder| Counters::open(folder, mistake), generate)
-        .log(256 << 10, 64)
+    let open = move |folder: &Path| Counters::open(folder, mistake);
+    DatabaseSimulation::new(open, |random, view| generate(random, &view.0)).log(256 << 10, 64)
 }
 
 /// `DATABASE_SEEDS=100..200` plays others.
@@ -29,6 +32,11 @@ fn seeds() -> std::ops::Range<u64> {
     let seeds = std::env::var("DATABASE_SEEDS").unwrap_or_else(|_| "0..4".to_owned());
     let (first, end) = seeds.split_once("..").expect("a range such as 0..100");
     first.parse().unwrap()..end.parse().unwrap()
+}
+
+/// The first quarter of those.
+fn fewer_seeds() -> std::ops::Range<u64> {
+    seeds().start..seeds().start + seeds().count().div_ceil(4) as u64
 }
 
 #[test]
@@ -47,8 +55,12 @@ fn a_member_restarts_from_a_checkpoint_that_was_due_before_its_log_dropped_an_en
 #[test]
 fn two_or_five_members_do_the_same() {
     for members in [2, 5] {
-        let seeds = seeds().start..seeds().start + seeds().count().div_ceil(4) as u64;
-        simulation(Mistake::None).members(members).loss(0.1).seeds(seeds).commands(100).run();
+        simulation(Mistake::None)
+            .members(members)
+            .loss(0.1)
+            .seeds(fewer_seeds())
+            .commands(100)
+            .run();
     }
 }
 
