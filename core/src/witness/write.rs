@@ -137,6 +137,8 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
             PendingReply::Stale { echo } => {
                 return self.write_append_reply(inside, echo, AppendOutcome::Stale, buffer);
             }
+            // As with `Raft`, a heartbeat since the request withdraws the offer.
+            PendingReply::Lend(_) if self.hears_leader() => return None,
             PendingReply::Lend(ask) => {
                 let lend = Lend { term: ask.term, last: ask.last, prev: None, run: &[] };
                 return self

@@ -207,8 +207,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         buffer: &mut [u8],
     ) -> Option<usize> {
         let Ask { term, last, at } = ask;
-        // The winner's entries may have arrived since the request.
-        if self.log.last().term >= term {
+        // The winner's entries may have arrived since the request. So may a heartbeat: a radio that
+        // has slept gets both in one burst, and an offer would then depose a leader that is alive.
+        if self.log.last().term >= term || self.hears_leader() {
             return None;
         }
         let is_ready = self.hard.term == term && !self.is_witness;

@@ -20,18 +20,20 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Requests pre-votes from all voters, without changing the term (thesis 9.6).
     pub(super) fn become_pre_candidate(&mut self) {
         count(&mut self.counters.pre_elections);
-        let round = match &self.role {
-            // Keep the round: on a slow network its replies may still arrive.
-            Role::PreCandidate(campaign) => campaign.round,
+        let (round, granted) = match &self.role {
+            // Keep the round: on a slow network its replies may still arrive. Keep its grants too,
+            // since radios that wake at different times never answer within one timeout.
+            Role::PreCandidate(campaign) => (campaign.round, campaign.granted),
             Role::Blank(_) | Role::Follower(_) | Role::Candidate(_) | Role::Leader(_) => {
                 // Use a new term, so that replies to earlier rounds do not count.
-                PreVoteRound::first(self.hard.term.max(self.pre_vote_term).next(), self.now)
+                let term = self.hard.term.max(self.pre_vote_term).next();
+                (PreVoteRound::first(term, self.now), PeerSet::EMPTY)
             }
         };
         self.pre_vote_term = round.term;
         let is_retry = matches!(self.role, Role::PreCandidate(_) | Role::Candidate(_));
         let campaign = self.begin_campaign(round);
-        self.role = Role::PreCandidate(Campaign { is_retry, ..campaign });
+        self.role = Role::PreCandidate(Campaign { granted, is_retry, ..campaign });
         self.tally_pre_votes();
     }
 
@@ -58,6 +60,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let Role::PreCandidate(campaign) = &mut self.role else { return self.count_stale() };
         if reply.asked != campaign.round.term {
             return self.count_stale();
+        }
+        // Every voter is asked again after a timeout, and its reply replaces the grant that we kept.
+        if !campaign.answered.union(campaign.lenders).contains(peer) {
+            campaign.granted.remove(peer);
         }
         campaign.answered.insert(peer);
         if reply.granted {

@@ -133,19 +133,34 @@ fn a_witness_lends_nothing_but_hope_to_a_candidate_that_lacks_what_it_has_seen()
     ] {
         let mut witness = follower();
         witness.tick(Ticks(LOYALTY - u64::from(is_heard)));
-        let last = EntryId { index: Index(index), ..SEEN };
-        let ask = Ask { term: Term(term), last, at: last };
-        let introduction =
-            Introduction { cluster: CLUSTER, epoch: Epoch(9), from: LEADER, to: witness.member() };
-        let header = Header { number: ECHO, route: Route::Full(introduction) };
-        let mut datagram = [0; 512];
-        let length = wire::encode_with(&header, Kind::Ask, &Checksum, &mut datagram, |writer| {
-            body::write_ask(&ask, writer)
-        });
-        witness.step(1, &datagram[..length.unwrap()]).unwrap();
+        ask_for_entries(&mut witness, LEADER, term, index);
         let expected = is_answered.then_some((Kind::Lend, None, None));
         assert_eq!(said(&mut witness), expected, "{is_heard}, {term}, {index}");
     }
+}
+
+#[test]
+fn a_witness_withdraws_its_offer_if_a_heartbeat_arrives_together_with_the_request() {
+    let mut witness = follower();
+    witness.tick(Ticks(LOYALTY));
+    ask_for_entries(&mut witness, OTHER, 6, 9);
+    tell(&mut witness, LEADER, &heartbeat(5, SEEN));
+    assert_eq!(said(&mut witness), shown(AppendOutcome::Matched(SEEN.index)));
+    assert_eq!(said(&mut witness), None);
+}
+
+/// Delivers the request of a candidate for `term`, whose log ends at `index`.
+fn ask_for_entries(witness: &mut Third, from: MemberId, term: u64, index: u64) {
+    let last = EntryId { index: Index(index), ..SEEN };
+    let ask = Ask { term: Term(term), last, at: last };
+    let introduction =
+        Introduction { cluster: CLUSTER, epoch: Epoch(9), from, to: witness.member() };
+    let header = Header { number: ECHO, route: Route::Full(introduction) };
+    let mut datagram = [0; 512];
+    let length = wire::encode_with(&header, Kind::Ask, &Checksum, &mut datagram, |writer| {
+        body::write_ask(&ask, writer)
+    });
+    witness.step(1, &datagram[..length.unwrap()]).unwrap();
 }
 
 #[test]

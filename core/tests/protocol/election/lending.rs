@@ -109,6 +109,15 @@ fn a_pre_vote_that_arrives_together_with_a_request_for_entries_does_not_replace_
     assert_eq!(sent(&mut bench, ONE, LEND).len(), 1);
 }
 
+/// A voter that has slept has not heard its leader either, until it reads the rest of the burst.
+#[test]
+fn an_offer_is_withdrawn_if_a_heartbeat_arrives_together_with_the_request() {
+    let mut bench = voter(3, &[1, 2, 2]);
+    hears(&mut bench, ONE, ASK, &ask(4, at(1, 1), at(1, 1)));
+    bench.hears(THREE, heartbeat(3, at(2, 3), 2));
+    assert!(sent(&mut bench, ONE, LEND).is_empty());
+}
+
 #[test]
 fn a_voter_with_an_entry_of_the_candidates_term_lends_nothing() {
     let mut bench = voter(2, &[1, 1, 2]);
