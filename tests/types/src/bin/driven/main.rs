@@ -3,11 +3,12 @@
 //! ```text
 //! driven redb|sqlite member DIRECTORY ID MEMBERS [ADDRESS]   joins from ADDRESS, if that is given
 //! driven redb|sqlite clients MEMBERS COUNT
-//! driven redb|sqlite plain DIRECTORY BATCHES
+//! driven redb|sqlite plain DIRECTORY BATCHES SYNCS PAUSE
 //! ```
 //!
 //! Each answer is one line of numbers.
 
+mod counted;
 mod stores;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -21,7 +22,8 @@ use std::time::{Duration, Instant};
 use coracle_server::address::look_up_servers;
 use coracle_server::database::{Database, Export, Remote, Result};
 use coracle_server::{DatabaseHandle, Server, Session};
-use stores::{Accounts, Notes, Store, batch_of_keys};
+use counted::{Counted, SYNCS, TRANSACTIONS};
+use stores::{Accounts, Notes, PlainBatch, Store, batch_of_keys};
 
 fn main() -> Result<()> {
     env_logger::init_from_env(env_logger::Env::new().default_filter_or("info"));
@@ -39,7 +41,13 @@ fn run<D: Store>(words: &[&str]) -> Result<()> {
             member::<D>(directory, id.parse()?, members, address.first().copied())
         }
         ["clients", members, count] => clients::<D>(members, count.parse()?),
-        ["plain", directory, batches] => D::plain_loop(Path::new(directory), batches.parse()?),
+        ["plain", directory, batches, syncs, pause] => {
+            let pause = Duration::from_micros(pause.parse()?);
+            let (batches, syncs) = (batches.parse()?, syncs.parse()?);
+            // In a process with one thread, glibc's allocator and mutexes skip their atomics.
+            let run = || plain::<D>(Path::new(directory), batches, syncs, pause);
+            thread::scope(|scope| scope.spawn(run).join()).map_err(|_| "the loop has panicked")?
+        }
         _ => Err(USAGE.into()),
     }
 }
@@ -47,7 +55,9 @@ fn run<D: Store>(words: &[&str]) -> Result<()> {
 /// Answers each line of its standard input.
 fn member<D: Store>(directory: &str, id: u32, members: &str, address: Option<&str>) -> Result<()> {
     let (sender, opened) = channel();
-    let open = move |folder: &Path| D::open(folder).inspect(|_| _ = sender.send(Instant::now()));
+    let open = move |folder: &Path| {
+        D::open(folder).map(Counted).inspect(|_| _ = sender.send(Instant::now()))
+    };
     let builder = Server::database(open).id(id).data_dir(directory).patience(PATIENCE);
     let node = match address {
         Some(address) => builder.listen(address).join(members, true).start()?,
@@ -70,6 +80,7 @@ fn member<D: Store>(directory: &str, id: u32, members: &str, address: Option<&st
                 let load = Load { prefix, count, bytes: bytes.parse()?, pause };
                 load.run(&node, clients.parse()?)?;
             }
+            // Prints the transactions since the start, and how many of them were synced.
             ["batches", count] => {
                 for batch in 0..count.parse()? {
                     let writes =
@@ -79,12 +90,38 @@ fn member<D: Store>(directory: &str, id: u32, members: &str, address: Option<&st
                         .into_iter()
                         .try_for_each(|it| it.wait().map(drop))?;
                 }
-                println!("{count}");
+                let [transactions, syncs] =
+                    [&TRANSACTIONS, &SYNCS].map(|it| it.load(Ordering::Relaxed));
+                println!("{transactions} {syncs}");
             }
             _ => return Err(USAGE.into()),
         }
     }
     Ok(node.stop().map(drop)?)
+}
+
+/// Writes without coracle, with evenly spaced syncs and a pause before each batch. Prints the
+/// processor seconds of that, without those of making up the keys and of closing the database.
+fn plain<D: Store>(folder: &Path, count: u64, syncs: u64, pause: Duration) -> Result<()> {
+    let batch = |number| PlainBatch {
+        keys: batch_of_keys(number).collect(),
+        must_sync: (number + 1) * syncs / count > number * syncs / count,
+    };
+    let batches: Vec<_> = (0..count).map(batch).collect();
+    let (began, mut ended) = (processor_time()?, None);
+    let end = std::iter::from_fn(|| {
+        ended = Some(processor_time());
+        None
+    });
+    D::plain_loop(folder, batches.into_iter().inspect(|_| thread::sleep(pause)).chain(end))?;
+    println!("{}", (ended.ok_or("the loop has not ended")?? - began).as_secs_f64());
+    Ok(())
+}
+
+/// That of this thread.
+fn processor_time() -> Result<Duration> {
+    let numbers = std::fs::read_to_string("/proc/thread-self/schedstat")?;
+    Ok(Duration::from_nanos(numbers.split(' ').next().unwrap_or_default().parse()?))
 }
 
 /// Writes to new keys.
@@ -97,7 +134,7 @@ struct Load<'a> {
 
 impl Load<'_> {
     /// Keeps a write of each client in flight. Prints the seconds of all, and of the longest.
-    fn run<D: Store>(&self, node: &DatabaseHandle<D>, clients: u64) -> Result<()> {
+    fn run<D: Store>(&self, node: &DatabaseHandle<Counted<D>>, clients: u64) -> Result<()> {
         let (began, (sender, outcomes)) = (Instant::now(), channel());
         let send = |number: u64| {
             let (sender, sent) = (sender.clone(), Instant::now());

@@ -23,8 +23,13 @@ pub trait Store: Database {
     /// The number that the key had before the write with this response.
     fn previous(response: Self::Response) -> Option<u64>;
 
-    /// Writes each [`batch_of_keys`] in a transaction, without coracle, bookmarks or syncs.
-    fn plain_loop(folder: &Path, batches: u64) -> Result<()>;
+    /// Writes each batch in a transaction, without coracle or bookmarks.
+    fn plain_loop(folder: &Path, batches: impl Iterator<Item = PlainBatch>) -> Result<()>;
+}
+
+pub struct PlainBatch {
+    pub keys: Vec<String>,
+    pub must_sync: bool,
 }
 
 /// 64 of 100,000 keys.
@@ -45,15 +50,20 @@ impl Store for Notes {
         text.map_or(Some(0), |text| text.trim_end().parse().ok())
     }
 
-    fn plain_loop(folder: &Path, batches: u64) -> Result<()> {
+    fn plain_loop(folder: &Path, batches: impl Iterator<Item = PlainBatch>) -> Result<()> {
         let database =
             redb::Database::builder().set_cache_size(64 << 20).create(folder.join("plain"))?;
-        for batch in 0..batches {
+        let text = format!("{:101}", 1);
+        for PlainBatch { keys, must_sync } in batches {
             let mut transaction = database.begin_write()?;
-            transaction.set_durability(redb::Durability::None)?;
+            if must_sync {
+                transaction.set_quick_repair(true);
+            } else {
+                transaction.set_durability(redb::Durability::None)?;
+            }
             let mut table = transaction.open_table(notes::NOTES)?;
-            for key in batch_of_keys(batch) {
-                let previous = table.insert(&*key, &*format!("{:101}", 1))?;
+            for key in keys {
+                let previous = table.insert(&*key, &*text)?;
                 black_box(previous.map(|text| text.value().to_owned()));
             }
             drop(table);
@@ -77,16 +87,22 @@ impl Store for Accounts {
         (balance - 1).try_into().ok()
     }
 
-    fn plain_loop(folder: &Path, batches: u64) -> Result<()> {
+    fn plain_loop(folder: &Path, batches: impl Iterator<Item = PlainBatch>) -> Result<()> {
         drop(Self::open(folder)?);
         let mut writer = rusqlite::Connection::open(folder.join("accounts.sqlite"))?;
         writer.pragma_update(None, "synchronous", "NORMAL")?;
-        for batch in 0..batches {
+        for PlainBatch { keys, must_sync } in batches {
+            if must_sync {
+                writer.pragma_update(None, "synchronous", "FULL")?;
+            }
             let transaction = writer.transaction()?;
-            for key in batch_of_keys(batch) {
+            for key in keys {
                 black_box(accounts::deposit(&transaction, &key, 1)?);
             }
             transaction.commit()?;
+            if must_sync {
+                writer.pragma_update(None, "synchronous", "NORMAL")?;
+            }
         }
         Ok(())
     }
