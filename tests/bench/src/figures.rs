@@ -7,6 +7,7 @@ use cpu_time::ThreadTime;
 
 use coracle_kit::allocations::{self, Counting};
 
+use crate::callgrind;
 use crate::cluster::Traffic;
 
 /// The cost of one command.
@@ -44,11 +45,14 @@ impl Measurement {
     /// Starts measuring.
     pub fn start(traffic: Traffic) -> Self {
         let allocations = allocations::count();
-        Self { wall: Instant::now(), cpu: ThreadTime::now(), allocations, traffic }
+        let start = Self { wall: Instant::now(), cpu: ThreadTime::now(), allocations, traffic };
+        callgrind::start();
+        start
     }
 
     /// Stops measuring, and divides by the number of commands.
     pub fn end(self, traffic: Traffic, operations: u64) -> Figures {
+        callgrind::stop();
         let wall = self.wall.elapsed();
         let cpu = self.cpu.elapsed();
         let allocations = allocations::count() - self.allocations;

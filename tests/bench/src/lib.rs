@@ -1,6 +1,8 @@
 //! Measures the cost of one command for three nodes in one thread, without a network: each datagram
 //! is encoded into a buffer and handed to its receiver.
 
+mod arguments;
+mod callgrind;
 mod cluster;
 mod command;
 mod envelope;
@@ -11,7 +13,10 @@ mod raft;
 mod sealing;
 mod setup;
 
+pub use arguments::Arguments;
+pub use cluster::{Cluster, IDS, Member, Polled};
+pub use command::Digest;
 pub use figures::Figures;
-pub use mode::{Mode, run};
+pub use mode::{BATCH, Mode, commands, run};
 pub use sealing::Sealing;
 pub use setup::Setup;

@@ -1,5 +1,7 @@
 //! The benchmark's workloads.
 
+use std::ops::Range;
+
 use coracle::{Checksum, Seal, SessionId, Ticks};
 
 use crate::cluster::{Cluster, IDS, Member};
@@ -57,26 +59,39 @@ fn run_with<S: Seal + Copy>(mode: Mode, setup: &Setup, seal: S, operations: u64)
         Mode::Clients64 => clients(setup, seal, 64, operations),
         Mode::Clients1000 => clients(setup, seal, 1000, operations),
         Mode::TickFollower => follower_ticks(rafts(), operations),
-        Mode::TickCluster => heartbeats(rafts(), operations),
+        Mode::TickCluster => heartbeats(rafts(), setup, operations),
         Mode::Envelope => envelope::datagrams(setup.bytes, operations),
     }
 }
 
-/// Proposes `batch` commands at a time and drives until the leader has applied them. Followers
-/// learn of the commit with the next batch.
-fn commands<M: Member>(
+/// Measures commands that are proposed `batch` at a time.
+///
+/// # Panics
+/// If a command is refused, or the three members end in different states.
+pub fn commands<M: Member>(
     mut cluster: Cluster<M>,
     setup: &Setup,
     batch: u64,
     operations: u64,
 ) -> Figures {
     let mut commands = Commands::new(setup.bytes);
+    replicate(&mut cluster, &mut commands, batch, setup.after);
+    let measurement = Measurement::start(cluster.traffic());
+    replicate(&mut cluster, &mut commands, batch, operations);
+    let figures = measurement.end(cluster.traffic(), operations);
+    cluster.assert_equal();
+    figures
+}
+
+/// Proposes `batch` commands at a time and drives until the leader has applied them. Followers
+/// learn of the commit with the next batch.
+#[inline(never)]
+fn replicate<M: Member>(cluster: &mut Cluster<M>, commands: &mut Commands, batch: u64, total: u64) {
     let mut last = cluster.leader().applied();
     let mut compact_after = COMPACT_EVERY;
-    let measurement = Measurement::start(cluster.traffic());
     let mut done = 0;
-    while done < operations {
-        let count = batch.min(operations - done);
+    while done < total {
+        let count = batch.min(total - done);
         let leader = cluster.leader();
         for _command in 0..count {
             leader.propose(commands.next());
@@ -90,9 +105,6 @@ fn commands<M: Member>(
             cluster.compact();
         }
     }
-    let figures = measurement.end(cluster.traffic(), operations);
-    cluster.assert_equal();
-    figures
 }
 
 /// Each of `count` clients sends one command, and the next once all have their answers.
@@ -107,15 +119,20 @@ fn clients<S: Seal + Copy>(setup: &Setup, seal: S, count: usize, operations: u64
         sessions.push(SessionId(cluster.leader().applied().0));
     }
     let mut commands = Commands::new(setup.bytes);
+    let mut send = |cluster: &mut Cluster<Box<NodeMember<S, 1024>>>, sequences: Range<u64>| {
+        for sequence in sequences {
+            for (client, session) in sessions.iter().enumerate() {
+                cluster.leader().command(client, *session, sequence, commands.next());
+            }
+            cluster.drive();
+        }
+    };
+    let first = 1 + setup.after.div_ceil(count as u64);
     let rounds = operations.div_ceil(count as u64);
+    send(&mut cluster, 1..first);
     let measurement = Measurement::start(cluster.traffic());
     let before = cluster.answered;
-    for sequence in 1..=rounds {
-        for (client, session) in sessions.iter().enumerate() {
-            cluster.leader().command(client, *session, sequence, commands.next());
-        }
-        cluster.drive();
-    }
+    send(&mut cluster, first..first + rounds);
     assert_eq!(cluster.answered - before, rounds * count as u64, "each command has one answer");
     let figures = measurement.end(cluster.traffic(), rounds * count as u64);
     cluster.assert_equal();
@@ -133,7 +150,8 @@ fn follower_ticks<M: Member>(mut cluster: Cluster<M>, operations: u64) -> Figure
     figures
 }
 
-fn heartbeats<M: Member>(mut cluster: Cluster<M>, operations: u64) -> Figures {
+fn heartbeats<M: Member>(mut cluster: Cluster<M>, setup: &Setup, operations: u64) -> Figures {
+    replicate(&mut cluster, &mut Commands::new(setup.bytes), 1, setup.after);
     let measurement = Measurement::start(cluster.traffic());
     for _round in 0..operations {
         cluster.pass(HEARTBEAT);
@@ -145,7 +163,7 @@ fn heartbeats<M: Member>(mut cluster: Cluster<M>, operations: u64) -> Figures {
 }
 
 /// Commands per batch.
-const BATCH: u64 = 64;
+pub const BATCH: u64 = 64;
 
 /// Commands between two compactions.
 const COMPACT_EVERY: u64 = 1024;

@@ -13,6 +13,8 @@ pub struct Setup {
     pub datagram: u16,
     /// The trailer of each datagram.
     pub sealing: Sealing,
+    /// The number of commands before the measurement.
+    pub after: u64,
 }
 
 /// The heartbeat interval, so long that single ticks never reach a timeout.

@@ -6,7 +6,7 @@ use coracle_bench::{Figures, Mode, Sealing, Setup, run};
 const OPERATIONS: u64 = 3200;
 
 fn figures(mode: Mode, sealing: Sealing) -> Figures {
-    run(mode, &Setup { bytes: 16, datagram: 1200, sealing }, OPERATIONS)
+    run(mode, &Setup { bytes: 16, datagram: 1200, sealing, after: 0 }, OPERATIONS)
 }
 
 fn is(figure: f64, expected: f64) -> bool {
@@ -45,6 +45,15 @@ fn a_lone_command_of_16_bytes_costs_at_most_150_bytes() {
 }
 
 #[test]
+fn commands_before_the_measurement_lengthen_the_indices_and_are_not_counted() {
+    let early = figures(Mode::One, Sealing::Ser);
+    let setup = Setup { bytes: 16, datagram: 1200, sealing: Sealing::Ser, after: 20_000 };
+    let late = run(Mode::One, &setup, OPERATIONS);
+    assert!(is(late.msgs, early.msgs));
+    assert!(late.wire > early.wire + 4.0, "{early} and {late}");
+}
+
+#[test]
 fn commands_in_a_batch_share_their_messages() {
     for mode in [Mode::Batch64, Mode::NodeBatch64] {
         let msgs = figures(mode, Sealing::Sealed).msgs;
@@ -70,7 +79,7 @@ fn a_seal_costs_its_four_bytes_in_each_message_and_nothing_else_on_the_wire() {
 fn large_commands_and_large_datagrams_work() {
     for mode in [Mode::Batch64, Mode::NodeBatch64] {
         for datagram in [1200, 8192, u16::MAX] {
-            let setup = Setup { bytes: 1024, datagram, sealing: Sealing::Sealed };
+            let setup = Setup { bytes: 1024, datagram, sealing: Sealing::Sealed, after: 0 };
             let figures = run(mode, &setup, OPERATIONS);
             assert!(is(figures.allocs, 0.0), "{mode:?} at {datagram}: {figures}");
         }
