@@ -482,7 +482,7 @@ fn explain_subcommand(error: clap::Error) -> clap::Error {
     };
     let why = format!(
         "{name} needs a build with the feature {feature}: \
-         cargo install --path host --features {feature}\n"
+         cargo install --path host --features {feature},ring\n"
     );
     clap::Error::raw(ErrorKind::InvalidSubcommand, why)
 }

@@ -43,7 +43,7 @@ const LONG: &[(&str, &str)] = &[
     ("cargo build --release -p coracle-host --no-default-features", "clippy"),
     ("cargo doc -p coracle --open", "rustdoc"),
     ("cargo doc -p coracle-server --open", "rustdoc"),
-    ("cargo install --path host", "test"),
+    ("cargo install --path host --features ring", "test"),
     ("cargo model --mistakes --walks 20000", "scenarios"),
     ("cargo model --walks 100000", "model"),
     ("cargo run --release --example generals -- --node 0", "libraries"),
@@ -214,7 +214,10 @@ fn cargo_run_and_cargo_install_mean_this_program() {
 fn a_cluster_starts_by_the_line_of_the_pages_and_says_what_is_shown() {
     let [start] = commands("use/cluster.md");
     let [of_readme, install, test] = commands("../README.md");
-    assert_eq!([install.command, test.command], ["cargo install --path host", "cargo test"]);
+    assert_eq!(
+        [install.command, test.command],
+        ["cargo install --path host --features ring", "cargo test"]
+    );
     assert_eq!(start.command, of_readme.command);
     let words = start.command.strip_prefix("cargo run --no-default-features -- ").unwrap();
     let base = base_port();
