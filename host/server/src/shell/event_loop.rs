@@ -147,7 +147,10 @@ impl EventLoop {
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(()),
             Err(error) => return Err(error),
         }
-        self.readable |= self.events.iter().any(|event| event.token() == SOCKET);
+        if self.events.iter().any(|event| event.token() == SOCKET) {
+            self.readable = true;
+            self.socket.on_arrival();
+        }
         Ok(())
     }
 
@@ -268,6 +271,47 @@ mod tests {
             numbers.push(buffer[0]);
         }
         assert_eq!(numbers, [0, 1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn a_datagram_that_arrives_while_a_batch_is_half_handled_is_not_left_waiting() {
+        let (mut event_loop, own) = event_loop();
+        let mut buffer = [0; 16];
+        (0..3).for_each(|number| event_loop.send(own.into(), &[number]));
+        event_loop.wait(None).unwrap();
+        assert!(event_loop.receive(&mut buffer).is_some());
+        event_loop.send(own.into(), &[3]);
+        event_loop.wait(None).unwrap();
+        let rest = std::iter::from_fn(|| event_loop.receive(&mut buffer).map(|_| buffer[0]));
+        assert_eq!(rest.collect::<Vec<_>>(), [1, 2, 3]);
+    }
+
+    #[test]
+    fn a_filter_and_the_counters_see_each_datagram_of_a_run() {
+        struct Odd;
+
+        impl Filter for Odd {
+            fn admits(&mut self, way: Way, _: SocketAddr, datagram: &[u8], _: Ticks) -> bool {
+                matches!(way, Way::Out) || datagram[0] % 2 == 1
+            }
+
+            fn next_due(&mut self, _: Way, _: Ticks) -> Option<(SocketAddr, Vec<u8>)> {
+                None
+            }
+
+            fn deadline(&self) -> Option<Ticks> {
+                None
+            }
+        }
+
+        let (mut event_loop, own) = event_loop();
+        event_loop.filter = Some(Box::new(Odd));
+        (0..6).for_each(|number| event_loop.send(own.into(), &[number; 100]));
+        event_loop.wait(None).unwrap();
+        let mut buffer = [0; 1500];
+        let next = || event_loop.receive(&mut buffer).map(|(length, _)| (length, buffer[0]));
+        assert_eq!(std::iter::from_fn(next).collect::<Vec<_>>(), [(100, 1), (100, 3), (100, 5)]);
+        assert_eq!(event_loop.traffic.counted().received, 6);
     }
 
     #[test]

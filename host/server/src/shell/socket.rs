@@ -5,6 +5,8 @@
 mod batched;
 mod buffers;
 #[cfg(all(target_os = "linux", not(coracle_portable)))]
+mod incoming;
+#[cfg(all(target_os = "linux", not(coracle_portable)))]
 mod outgoing;
 #[cfg(any(not(target_os = "linux"), coracle_portable, test))]
 mod single;

@@ -44,6 +44,10 @@ impl Socket {
         std::mem::replace(&mut self.calls, 0)
     }
 
+    /// Does nothing, since every `receive` asks the system.
+    #[cfg(any(not(target_os = "linux"), coracle_portable))]
+    pub const fn on_arrival(&mut self) {}
+
     /// Returns the next datagram, if any.
     ///
     /// # Errors
