@@ -24,11 +24,11 @@ pub struct Listed {
 }
 
 /// A key in a page.
-pub struct Entry {
-    /// It has only the length of a long value.
-    pub item: Item,
-    /// That value, unless slow clients have used up the budget for keeping such values in memory.
-    pub long: Option<Bytes>,
+pub enum Entry {
+    /// It shares its key and value with the store, so a page takes little memory while it waits.
+    Shared(Stored),
+    /// See [`Entry::open`].
+    Copied(Item, Option<Bytes>),
 }
 
 impl Clients {
@@ -48,11 +48,11 @@ impl Clients {
             .client()
             .read(move |store| (store.page(&prefix, after.as_deref(), most), store.version() + 1));
         let (((stored, is_last), next), epoch) = member::read(read).await?;
-        let mut entries: Vec<Entry> = stored.into_iter().map(Entry::from).collect();
+        let mut entries: Vec<Entry> = stored.into_iter().map(Entry::Shared).collect();
         // The store shares these values, so they take memory only once they are replaced.
         let reservation = with_values.then(|| self.reserve_values(&entries)).flatten();
         if reservation.is_none() {
-            entries.iter_mut().for_each(|entry| entry.long = None);
+            entries = entries.into_iter().map(Entry::without_long_value).collect();
         }
         let reservation = reservation.unwrap_or_default();
         Ok(Listed { entries, is_last, next, epoch: Some(epoch), reservation })
@@ -125,32 +125,57 @@ impl Clients {
     }
 }
 
-impl From<Stored> for Entry {
-    fn from(mut stored: Stored) -> Self {
-        if stored.value.len() <= MAX_SHOWN_BYTES {
-            return Self { item: stored.to_item(), long: None };
+impl Entry {
+    pub fn key(&self) -> &[u8] {
+        match self {
+            Self::Shared(stored) => &stored.key,
+            Self::Copied(item, _) => &item.key,
         }
-        let value: Arc<[u8]> = std::mem::take(&mut stored.value);
-        let mut item = stored.to_item();
-        item.value = Content::Long(value.len());
-        Self { item, long: Some(Bytes::from_owner(value)) }
+    }
+
+    /// Returns an item that has only the length of a long value. Also returns that value, unless
+    /// slow clients have used up the budget for keeping such values in memory.
+    pub fn open(self) -> (Item, Option<Bytes>) {
+        match self {
+            Self::Copied(item, long) => (item, long),
+            Self::Shared(stored) if stored.value.len() <= MAX_SHOWN_BYTES => {
+                (stored.to_item(), None)
+            }
+            Self::Shared(mut stored) => {
+                let value: Arc<[u8]> = std::mem::take(&mut stored.value);
+                let mut item = stored.to_item();
+                item.value = Content::Long(value.len());
+                (item, Some(Bytes::from_owner(value)))
+            }
+        }
+    }
+
+    fn without_long_value(self) -> Self {
+        if self.long_bytes() == 0 { self } else { Self::Copied(self.open().0, None) }
+    }
+
+    fn long_bytes(&self) -> usize {
+        match self {
+            Self::Shared(stored) if stored.value.len() > MAX_SHOWN_BYTES => stored.value.len(),
+            Self::Copied(Item { value: Content::Long(length), .. }, _) => *length,
+            Self::Shared(_) | Self::Copied(..) => 0,
+        }
     }
 }
 
 impl From<Item> for Entry {
     fn from(mut item: Item) -> Self {
-        let Content::Whole(value) = &mut item.value else { return Self { item, long: None } };
+        let Content::Whole(value) = &mut item.value else { return Self::Copied(item, None) };
         let long = (value.len() > MAX_SHOWN_BYTES).then(|| Bytes::from(std::mem::take(value)));
         if let Some(long) = &long {
             item.value = Content::Long(long.len());
         }
-        Self { item, long }
+        Self::Copied(item, long)
     }
 }
 
 fn long_bytes(entries: &[Entry]) -> usize {
-    let length = |entry: &Entry| if let Content::Long(it) = entry.item.value { it } else { 0 };
-    entries.iter().map(length).sum()
+    entries.iter().map(Entry::long_bytes).sum()
 }
 
 fn in_epoch<T>(value: T, now: Option<Epoch>, listed: Option<Epoch>) -> Result<T, RequestError> {

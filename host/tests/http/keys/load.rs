@@ -1,6 +1,7 @@
 //! Many requests at once.
 
-use std::net::SocketAddr;
+use std::io::Write as _;
+use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::thread;
 
@@ -63,15 +64,9 @@ fn many_long_values_at_once_all_succeed_in_bounded_memory() {
     const CLIENTS: usize = 256;
     let nodes = Cluster::of(1).serve();
     let (at, value) = (nodes.web[0], vec![b'x'; 1 << 20]);
-    let peak = || {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", nodes[0].id()));
-        let status = status.unwrap();
-        let kibibytes = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-        kibibytes.trim_end_matches("kB").trim().parse::<usize>().unwrap() << 10
-    };
     // Fills the log and the history first.
     (0..20).for_each(|_| assert_eq!(ask(at, "PUT /v1/kv/a", &[], &value).status, 200));
-    let before = peak();
+    let before = peak(nodes[0].id());
     thread::scope(|scope| {
         for _ in 0..CLIENTS {
             scope.spawn(|| {
@@ -81,6 +76,36 @@ fn many_long_values_at_once_all_succeed_in_bounded_memory() {
             });
         }
     });
-    let growth = peak() - before;
+    let growth = peak(nodes[0].id()) - before;
     assert!(growth < CLIENTS * value.len() / 2, "{growth} bytes");
+}
+
+#[test]
+fn lists_that_wait_for_memory_keep_no_copy_of_their_keys() {
+    const CLIENTS: usize = 200;
+    let nodes = Cluster::of(1).serve();
+    let at = nodes.web[0];
+    let set = |key: &str, bytes| {
+        assert_eq!(ask(at, &format!("PUT /v1/kv/{key}"), &[], &vec![b'x'; bytes]).status, 200);
+    };
+    // The long values come first, so each list waits with the rest of its page, of nearly 1 MB.
+    (0..8).for_each(|number| set(&format!("a{number}"), 1 << 20));
+    (0..990).for_each(|number| set(&format!("b{number:0500}"), 380));
+    let before = peak(nodes[0].id());
+    let mut clients: Vec<_> = (0..CLIENTS).map(|_| TcpStream::connect(at).unwrap()).collect();
+    for client in &mut clients {
+        client.write_all(b"GET /v1/kv HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
+    }
+    // These are answered after the lists have read their pages.
+    (0..10).for_each(|_| assert_eq!(get(at, "/v1/kv/absent").status, 404));
+    let growth = peak(nodes[0].id()) - before;
+    println!("the peak has grown by {} MiB", growth >> 20);
+    assert!(growth < CLIENTS * (400 << 10), "{growth} bytes");
+}
+
+/// The most memory that a process has had.
+fn peak(process: u32) -> usize {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap();
+    let kibibytes = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    kibibytes.trim_end_matches("kB").trim().parse::<usize>().unwrap() << 10
 }

@@ -124,7 +124,7 @@ impl Rest {
         self.is_snapshot = self.after.is_none() && is_last;
         self.limit -= entries.len();
         self.is_last = is_last || self.limit == 0;
-        self.after = entries.last().map(|entry| entry.item.key.clone()).or(self.after.take());
+        self.after = entries.last().map(|entry| entry.key().to_vec()).or(self.after.take());
         (self.buffered, self.reservation) = (entries.into(), reservation);
         Ok(next)
     }
@@ -133,7 +133,7 @@ impl Rest {
     async fn part(&mut self) -> Result<Bytes, RequestError> {
         let (mut text, mut reservation) = (Vec::new(), Reservation::default());
         while text.len() < PART {
-            let Some(Entry { mut item, long }) = self.buffered.pop_front() else {
+            let Some((mut item, long)) = self.buffered.pop_front().map(Entry::open) else {
                 if self.is_last {
                     text.extend(if self.is_begun { &b"\n]\n"[..] } else { b"[]\n" });
                     self.is_ended = true;
