@@ -178,12 +178,12 @@ async fn route(mut call: Call, request: Request<Incoming>) -> Result<Body> {
             if !is_json {
                 body = grpc::message(&body)?;
             }
-            let (response, reservation) = call.unary(unary, body).await?;
+            let response = call.unary(unary, body).await?;
             if is_json {
-                return Ok(whole(reservation.attach(response)));
+                return Ok(whole(response));
             }
-            let data = Frame::data(reservation.attach(grpc::frame(&response)?));
-            let frames = [data, Frame::trailers(grpc::success())].map(Ok::<_, tonic::Status>);
+            let frames = [Frame::data(response), Frame::trailers(grpc::success())]
+                .map(Ok::<_, tonic::Status>);
             Ok(Body::new(StreamBody::new(stream::iter(frames))))
         }
         Method::Streaming(method) => {

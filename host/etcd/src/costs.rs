@@ -18,6 +18,7 @@ use crate::Options;
 use crate::member::EtcdApi;
 use crate::messages::{RangeRequest, WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::quota::Quota;
+use crate::share::Share;
 
 #[global_allocator]
 static COUNTING: Counting = Counting;
@@ -48,9 +49,9 @@ async fn the_api_does_not_undo_many_changes_on_its_own_thread() {
     let revision = put(&api, 1).await.cast_signed();
     put(&api, 16_000).await;
     let (key, range_end) = (vec![0].into(), vec![0].into());
+    let range = RangeRequest { key, range_end, revision, ..RangeRequest::default() };
     let before = count();
-    let past =
-        api.range(RangeRequest { key, range_end, revision, ..RangeRequest::default() }).await;
+    let past = api.range(range, &Share::default()).await;
     let allocations = count() - before;
     assert_eq!(past.unwrap().count, 1);
     assert!(allocations < 100, "{allocations}");
@@ -107,8 +108,8 @@ async fn watch(api: &Arc<EtcdApi>, from: u64) -> (WatchResponse, u64) {
     };
     let request = WatchRequest { create_request: Some(create), ..WatchRequest::default() };
     let before = allocations().await;
-    let responses =
-        crate::watch::serve(Arc::clone(api), Quota::new(), stream::iter([Ok(request)]).boxed());
+    let requests = stream::iter([Ok(request)]).boxed();
+    let responses = crate::watch::serve(Arc::clone(api), Quota::new(), Share::default(), requests);
     let response = responses.skip(1).next().await.unwrap().unwrap();
     (response, allocations().await - before)
 }

@@ -26,6 +26,7 @@ use crate::messages::{
     TxnRequest, UnlockRequest, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use crate::quota::Quota;
+use crate::share::Share;
 use crate::watch;
 
 /// The keys of a lock's contenders, or an election's.
@@ -52,7 +53,7 @@ impl EtcdApi {
 
     pub async fn unlock(&self, UnlockRequest { key }: UnlockRequest) -> Result<HeaderResponse> {
         let request = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
-        Ok(HeaderResponse { header: self.delete_range(request).await?.header })
+        Ok(HeaderResponse { header: self.delete_range(request, &Share::default()).await?.header })
     }
 
     /// Waits until the caller leads. If the call is cancelled, it leaves the line.
@@ -84,7 +85,7 @@ impl EtcdApi {
     pub async fn proclaim(&self, request: ProclaimRequest) -> Result<HeaderResponse> {
         let (leader, value) = (request.leader.ok_or_else(missing_leader)?, request.value);
         let put = put(leader.key.clone(), value, leader.lease);
-        let response = self.txn(while_leading(&leader, put)).await?;
+        let response = self.txn(while_leading(&leader, put), &Share::default()).await?;
         if response.succeeded {
             Ok(HeaderResponse { header: response.header })
         } else {
@@ -94,7 +95,8 @@ impl EtcdApi {
 
     pub async fn resign(&self, request: ResignRequest) -> Result<HeaderResponse> {
         let leader = request.leader.ok_or_else(missing_leader)?;
-        let response = self.txn(while_leading(&leader, delete(leader.key.clone()))).await?;
+        let response =
+            self.txn(while_leading(&leader, delete(leader.key.clone())), &Share::default()).await?;
         Ok(HeaderResponse { header: response.header })
     }
 
@@ -148,7 +150,8 @@ impl EtcdApi {
         let read = RangeRequest { key: key.clone(), ..RangeRequest::default() };
         let read = RequestOp { request_range: Some(read), ..RequestOp::default() };
         let success = vec![put(key, request.value.clone(), lease), read];
-        let mut response = self.txn(TxnRequest { success, ..TxnRequest::default() }).await?;
+        let mut response =
+            self.txn(TxnRequest { success, ..TxnRequest::default() }, &Share::default()).await?;
         let kv = response.responses.pop().and_then(|it| it.response_range?.kvs.pop());
         let (kv, header) = kv.zip(response.header).ok_or(error::TIMED_OUT)?;
         Ok(Place { line, kv, cluster_id: header.cluster_id })
@@ -212,7 +215,7 @@ impl EtcdApi {
             TxnRequest { compare: vec![is_unchanged], success: vec![removal], failure: Vec::new() };
         // Revisions repeat in a cluster that has formed again.
         while self.look(|_| ()).await.is_ok_and(|(_, header)| header.cluster_id == *cluster_id) {
-            match self.txn(txn.clone()).await {
+            match self.txn(txn.clone(), &Share::default()).await {
                 Err(error) if error.code == Code::Unavailable => sleep(RETRY_INTERVAL).await,
                 Err(error) => {
                     return log::warn!("a lock's key stays until its lease ends: {}", error.text);
@@ -251,7 +254,9 @@ impl EtcdApi {
             })
         };
         // The call has counted as one of its connection's streams.
-        watch::serve(Arc::clone(self), Quota::new(), requests.boxed()).try_filter_map(check).boxed()
+        watch::serve(Arc::clone(self), Quota::new(), Share::default(), requests.boxed())
+            .try_filter_map(check)
+            .boxed()
     }
 }
 

@@ -47,6 +47,10 @@ errors! {
     WRONG_TOKEN: Unauthenticated, "invalid auth token";
 }
 
+/// Makes a read wait for memory and start again. It never reaches a client.
+pub const NO_MEMORY: Error =
+    Error { code: Code::Unavailable, text: Cow::Borrowed("coracle: no memory for the response") };
+
 impl Error {
     pub fn new(code: Code, text: impl Into<Cow<'static, str>>) -> Self {
         Self { code, text: text.into() }

@@ -1,13 +1,19 @@
 //! gRPC's framing and trailers, around messages that are already encoded.
 
-use bytes::{Buf as _, BufMut as _, Bytes};
+use std::task::{Context, Poll};
+
+use bytes::{Buf as _, Bytes};
+use coracle_http::Lane;
+use futures_util::stream::{self, Fuse};
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use hyper::body::Incoming;
+use http_body_util::StreamBody;
+use hyper::body::{Frame, Incoming};
 use hyper::header::HeaderValue;
 use hyper::{HeaderMap, Response};
+use prost::Message;
 use tonic::Status;
 use tonic::body::Body;
-use tonic::codec::{BufferSettings, DecodeBuf, Decoder, EncodeBody, EncodeBuf, Encoder, Streaming};
+use tonic::codec::{BufferSettings, DecodeBuf, Decoder, Streaming};
 
 use crate::error::{Error, Result};
 use crate::stream::{MAX_STREAMED_BYTES, Messages};
@@ -30,10 +36,13 @@ pub fn message(body: &Bytes) -> Result<Bytes> {
     }
 }
 
-/// Prefixes a message with its length.
-pub fn frame(message: &[u8]) -> Result<Vec<u8>> {
-    let length = u32::try_from(message.len()).map_err(Error::invalid)?;
-    Ok([&[0], &length.to_be_bytes()[..], message].concat())
+/// Encodes a message of this length after its prefix.
+pub fn frame(message: &impl Message, length: usize) -> Result<Vec<u8>> {
+    let mut out = Vec::with_capacity(5 + length);
+    out.push(0);
+    out.extend(u32::try_from(length).map_err(Error::invalid)?.to_be_bytes());
+    message.encode(&mut out).map_err(Error::invalid)?;
+    Ok(out)
 }
 
 /// The trailers of a call that has succeeded.
@@ -48,10 +57,12 @@ pub fn messages(body: Incoming) -> Messages {
     Streaming::new_request(Raw, body, None, Some(MAX_STREAMED_BYTES)).map_err(error).boxed()
 }
 
-/// The body of a response with these messages. An error goes into its trailers.
+/// The body of a response with these [framed](frame) messages. An error goes into its trailers.
+///
+/// tonic's would copy long messages into a buffer that no budget counts, and never shrink that.
 pub fn body(messages: Messages) -> Body {
-    let messages = messages.map_err(Status::from);
-    Body::new(EncodeBody::new_server(Raw, messages, None, <_>::default(), None))
+    let mut frames = Frames { messages: messages.fuse(), next: None, has_ended: false };
+    Body::new(StreamBody::new(stream::poll_fn(move |context| frames.poll_next(context))))
 }
 
 pub fn refusal(error: Error) -> Response<Body> {
@@ -60,6 +71,46 @@ pub fn refusal(error: Error) -> Response<Body> {
 
 fn error(status: Status) -> Error {
     Error::new(status.code(), status.message().to_owned())
+}
+
+/// Joins the short messages that are ready, and passes long ones on as they are.
+struct Frames {
+    messages: Fuse<Messages>,
+    /// What has ended the last batch.
+    next: Option<Result<Bytes>>,
+    has_ended: bool,
+}
+
+impl Frames {
+    fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<std::result::Result<Frame<Bytes>, Status>>> {
+        if self.has_ended {
+            return Poll::Ready(None);
+        }
+        let mut batch = Vec::new();
+        while self.next.is_none() && batch.len() < BATCH_BYTES {
+            match self.messages.poll_next_unpin(context) {
+                Poll::Ready(Some(Ok(message))) if message.len() <= Lane::EXEMPT_BYTES => {
+                    batch.extend_from_slice(&message);
+                }
+                Poll::Ready(Some(other)) => self.next = Some(other),
+                Poll::Pending if batch.is_empty() => return Poll::Pending,
+                Poll::Pending | Poll::Ready(None) => break,
+            }
+        }
+        let next = if batch.is_empty() { self.next.take() } else { Some(Ok(batch.into())) };
+        self.has_ended = !matches!(next, Some(Ok(_)));
+        Poll::Ready(Some(match next {
+            Some(Ok(data)) => Ok(Frame::data(data)),
+            Some(Err(error)) => {
+                let mut trailers = HeaderMap::new();
+                Status::from(error).add_header(&mut trailers).map(|()| Frame::trailers(trailers))
+            }
+            None => Ok(Frame::trailers(success())),
+        }))
+    }
 }
 
 /// Leaves messages encoded, so that tonic's generic code is compiled only once.
@@ -71,20 +122,6 @@ impl Decoder for Raw {
 
     fn decode(&mut self, source: &mut DecodeBuf<'_>) -> std::result::Result<Option<Bytes>, Status> {
         Ok(Some(source.copy_to_bytes(source.remaining())))
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
-    }
-}
-
-impl Encoder for Raw {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn encode(&mut self, item: Bytes, out: &mut EncodeBuf<'_>) -> std::result::Result<(), Status> {
-        out.put_slice(&item);
-        Ok(())
     }
 
     fn buffer_settings(&self) -> BufferSettings {

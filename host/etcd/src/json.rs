@@ -158,10 +158,20 @@ pub fn error(Error { code, text }: &Error) -> (StatusCode, Bytes) {
     (status(*code), body.to_string().into())
 }
 
+/// Encodes a message of about this many bytes. A streamed one becomes a line with a result.
+pub fn encode(message: &impl Json, bytes: usize, is_streamed: bool) -> Vec<u8> {
+    let mut out = String::with_capacity(bytes + 256);
+    let (start, end) = if is_streamed { ("{\"result\":", "}\n") } else { ("", "") };
+    out.push_str(start);
+    message.write(&mut out, &[]);
+    out.push_str(end);
+    out.into()
+}
+
 /// One line of a stream's response.
 pub fn line(message: error::Result<Bytes>) -> Bytes {
     match message {
-        Ok(message) => [b"{\"result\":", &*message, b"}\n"].concat().into(),
+        Ok(message) => message,
         Err(Error { code, text }) => {
             let (number, status) = (code as i32, status(code).as_u16());
             let error = json!({ "grpc_code": number, "code": number, "http_code": status, "message": text });

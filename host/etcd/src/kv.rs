@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coracle_machines::store::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Response};
 use coracle_store::Store;
-use coracle_store::mvcc::{Archive, Command, Outcome, Past, Receipt, Step};
+use coracle_store::mvcc::{Archive, Command, Outcome, Receipt, Step};
 
 use crate::error::{self, Result};
 use crate::member::{EtcdApi, random};
@@ -14,52 +14,64 @@ use crate::messages::{
     TxnResponse,
 };
 use crate::range::are_large;
-use crate::transaction::{Program, respond};
+use crate::share::Share;
+use crate::transaction::{Program, measure, respond};
 
 impl EtcdApi {
-    pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
+    pub async fn range(&self, request: RangeRequest, share: &Share) -> Result<RangeResponse> {
         request.check()?;
         let (view, header) = match request.past() {
             None => self.read(Store::view).await?,
             Some(revision) => {
                 let (archive, header) = self.read(Store::archive).await?;
                 if !archive.is_recent(revision + 1) {
-                    return self.distant_range(request, revision, archive, header).await;
+                    return self.distant_range(request, revision, archive, header, share).await;
                 }
                 (archive.past(&request.range(), revision)?.view(), header)
             }
         };
         let is_long = !request.range_end.is_empty() && are_large(&[request.range()], &view);
-        self.scan(is_long, move || request.answer(&view, &header)).await.ok_or(error::STOPPED)
+        let share = share.clone();
+        let answer = move || request.answer_within(&share, &view, &header);
+        self.scan(is_long, answer).await.ok_or(error::STOPPED)?
     }
 
-    pub async fn put(&self, request: PutRequest) -> Result<PutResponse> {
+    pub async fn put(&self, request: PutRequest, share: &Share) -> Result<PutResponse> {
         if request.prev_kv {
             let operation = RequestOp { request_put: Some(request), ..RequestOp::default() };
-            return self.alone(operation).await?.response_put.ok_or(error::TIMED_OUT);
+            return self.alone(operation, share).await?.response_put.ok_or(error::TIMED_OUT);
         }
         let (_, header) = self.run(0, vec![request.step()?]).await?;
         Ok(PutResponse { header: Some(header), prev_kv: None })
     }
 
-    pub async fn delete_range(&self, request: DeleteRangeRequest) -> Result<DeleteRangeResponse> {
+    pub async fn delete_range(
+        &self,
+        request: DeleteRangeRequest,
+        share: &Share,
+    ) -> Result<DeleteRangeResponse> {
         if request.prev_kv {
             let operation =
                 RequestOp { request_delete_range: Some(request), ..RequestOp::default() };
-            return self.alone(operation).await?.response_delete_range.ok_or(error::TIMED_OUT);
+            let response = self.alone(operation, share).await?;
+            return response.response_delete_range.ok_or(error::TIMED_OUT);
         }
         let (response, header) = self.run(0, vec![request.step()?]).await?;
         let Response::DeletedKeys(deleted) = response else { return Err(error::TIMED_OUT) };
         Ok(DeleteRangeResponse { header: Some(header), deleted, prev_kvs: Vec::new() })
     }
 
-    pub async fn txn(&self, request: TxnRequest) -> Result<TxnResponse> {
+    /// It fails for lack of memory only before it writes, so it can then start again.
+    pub async fn txn(&self, request: TxnRequest, share: &Share) -> Result<TxnResponse> {
+        let request = Arc::new(request);
         let program = Program::compile(&request)?;
         let mut past = Vec::new();
         for range in &program.past {
-            past.push(self.range((*range).clone()).await?);
+            past.push(self.range((*range).clone(), share).await?);
+            share.expect_more()?;
         }
-        let (receipt, view, header) = if program.writes() {
+        let writes = program.writes();
+        let (receipt, view, header) = if writes {
             let (receipt, header) = self.run_with_receipt(program.steps).await?;
             (receipt, None, header)
         } else {
@@ -71,14 +83,28 @@ impl EtcdApi {
             _ => None,
         });
         let is_long = view.as_ref().or(read).is_some_and(|view| are_large(&program.ranges, view));
-        let answer = move || {
-            let mut answers = Vec::new();
-            if view.is_some() || !past.is_empty() {
-                let program = Program::compile(&request).ok()?;
-                view.inspect(|view| _ = receipt.set(view.run(&program.steps)));
-                answers.extend(program.past.into_iter().zip(past));
+        let (asked, outcomes) = (Arc::clone(&request), Arc::clone(&receipt));
+        let size = move || {
+            if let Some(view) = view {
+                outcomes.set(view.run(&Program::compile(&asked).ok()?.steps)).ok()?;
             }
             // A member that received a snapshot instead of the entry does not know the outcomes.
+            measure(&asked, &mut outcomes.get()?.iter())
+        };
+        let size = self.scan(is_long, size).await.flatten().ok_or(error::TIMED_OUT)?;
+        if writes {
+            share.add_when_free(size).await?;
+        } else {
+            share.add(size)?;
+        }
+        let share = share.clone();
+        let answer = move || {
+            // The work continues if the call is cancelled.
+            let _share = share;
+            let mut answers = Vec::new();
+            if !past.is_empty() {
+                answers.extend(Program::compile(&request).ok()?.past.into_iter().zip(past));
+            }
             respond(&request, &mut receipt.get()?.iter(), &mut answers, &header)
         };
         self.scan(is_long, answer).await.flatten().ok_or(error::TIMED_OUT)
@@ -97,18 +123,20 @@ impl EtcdApi {
         revision: u64,
         archive: Archive,
         header: ResponseHeader,
+        share: &Share,
     ) -> Result<RangeResponse> {
+        let share = share.clone();
         let answer = move |archive: &Archive| {
-            let view = archive.past(&request.range(), revision).map(Past::view);
-            view.map(|view| request.answer(&view, &ResponseHeader::default()))
+            let view = archive.past(&request.range(), revision)?.view();
+            request.answer_within(&share, &view, &ResponseHeader::default())
         };
         let (answer, header) = self.search(archive, header, revision + 1, answer).await?;
         Ok(RangeResponse { header: Some(header), ..answer? })
     }
 
-    async fn alone(&self, operation: RequestOp) -> Result<ResponseOp> {
+    async fn alone(&self, operation: RequestOp, share: &Share) -> Result<ResponseOp> {
         let request = TxnRequest { success: vec![operation], ..TxnRequest::default() };
-        self.txn(request).await?.responses.pop().ok_or(error::TIMED_OUT)
+        self.txn(request, share).await?.responses.pop().ok_or(error::TIMED_OUT)
     }
 
     async fn run(&self, tag: u64, steps: Vec<Step<'_>>) -> Result<(Response, ResponseHeader)> {

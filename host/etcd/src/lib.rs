@@ -47,6 +47,7 @@ mod methods;
 mod quota;
 mod range;
 mod search;
+mod share;
 #[cfg(test)]
 mod simulation;
 mod stream;

@@ -3,18 +3,21 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_http::{Grant, Peer, Reservation};
+use coracle_http::{Grant, Lane, Peer};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use prost::Message;
 use tokio::select;
 
 use crate::error::{self, Error, Result};
-use crate::json::Json;
+use crate::json::{self, Json};
 use crate::member::EtcdApi;
-use crate::messages::{AuthenticateRequest, AuthenticateResponse, Empty};
+use crate::messages::{
+    AuthenticateRequest, AuthenticateResponse, Empty, LeaderResponse, WatchResponse,
+};
 use crate::quota::Quota;
+use crate::share::Share;
 use crate::stream::Messages;
-use crate::watch;
+use crate::{grpc, watch};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -123,24 +126,57 @@ impl Method {
     }
 }
 
+impl Unary {
+    /// Whether it changes nothing, so that its response can be dropped and computed again.
+    const fn is_read(self) -> bool {
+        matches!(self, Self::Range | Self::TimeToLive | Self::Leases | Self::Leader)
+    }
+}
+
 impl Call {
-    /// Returns the response, with the memory that is reserved for it.
-    pub async fn unary(&self, method: Unary, request: Bytes) -> Result<(Bytes, Reservation)> {
+    /// Returns the encoded response, which counts against the budget until it is dropped.
+    pub async fn unary(&self, method: Unary, request: Bytes) -> Result<Bytes> {
+        let (format, share) = (self.format, self.share(Lane::Responses));
+        loop {
+            let attempt = async {
+                let response = self.respond(method, request.clone(), &share).await?;
+                let bytes = response.bytes(format);
+                if method.is_read() {
+                    share.cover(bytes)?;
+                } else {
+                    share.cover_when_free(bytes).await?;
+                }
+                Ok(share.attach(response.encode_as(format, Lane::Responses, bytes)?, false))
+            };
+            match attempt.await {
+                Err(error) if error == error::NO_MEMORY => Box::pin(share.wait()).await?,
+                result => return result,
+            }
+        }
+    }
+
+    /// Until it is encoded, a response shares its values with the store.
+    async fn respond(
+        &self,
+        method: Unary,
+        request: Bytes,
+        share: &Share,
+    ) -> Result<Box<dyn Encode>> {
         let (member, format) = (&self.member, self.format);
         macro_rules! call {
-            ($to:ident.$handler:ident) => {
+            ($to:ident.$handler:ident $(, $share:ident)?) => {
                 // Boxed, since the largest handler would otherwise set the size of every task.
-                Box::new(Box::pin($to.$handler(format.decode(request)?)).await?)
+                Box::new(Box::pin($to.$handler(format.decode(request)? $(, $share)?)).await?)
             };
             (waiting $to:ident.$handler:ident) => {
                 Box::new(Box::pin(self.waiting($to.$handler(format.decode(request)?))).await?)
             };
         }
-        let response: Box<dyn Encode> = match method {
-            Unary::Range => call!(member.range),
-            Unary::Put => call!(member.put),
-            Unary::DeleteRange => call!(member.delete_range),
-            Unary::Txn => call!(member.txn),
+        Ok(match method {
+            Unary::Range => call!(member.range, share),
+            Unary::Put => call!(member.put, share),
+            Unary::DeleteRange => call!(member.delete_range, share),
+            Unary::Txn => call!(member.txn, share),
             Unary::Compact => call!(member.compact),
             Unary::Grant => call!(member.grant),
             Unary::Revoke => call!(member.revoke),
@@ -158,42 +194,36 @@ impl Call {
             Unary::Leader => call!(member.leader),
             Unary::Resign => call!(member.resign),
             Unary::Health => call!(member.health),
-        };
-        // Until it is encoded, a response shares its values with the store.
-        let bytes = response.bytes(format);
-        if bytes > MAX_RESPONSE_BYTES {
-            let why = "coracle: the request took effect, but its response exceeds 1 GiB";
-            return Err(Error::new(tonic::Code::ResourceExhausted, why));
-        }
-        let reservation = self.peer.reserve(bytes).await.ok_or(error::TIMED_OUT)?;
-        Ok((response.encode_as(format), reservation))
+        })
     }
 
     /// Serves a stream, which ends with an error if the node stops, its token is removed, or a
     /// needed leader is lacking.
     pub fn streaming(self, method: Streaming, requests: Messages) -> Messages {
         let (member, format) = (Arc::clone(&self.member), self.format);
+        let share = self.share(Lane::Streams);
         let responses = match method {
             Streaming::Watch => {
-                let requests = requests.map(move |request| format.decode(request?));
-                let encode = move |response: crate::messages::WatchResponse| {
+                let requests = requests.map(move |request| format.decode(request?)).boxed();
+                let responses = watch::serve(member, self.quota.clone(), share.clone(), requests);
+                let encode = move |response: WatchResponse| {
                     // Patroni 3.0 ignores a cancellation, and would keep its stale cache.
                     let is_last = format == Format::Json && response.compact_revision > 0;
-                    let messages = [Some(Ok(response.encode_as(format)))];
+                    let encoded = response.streamed(format);
+                    let messages = [Some(encoded.map(|it| share.attach(it, response.fragment)))];
                     messages.into_iter().chain(is_last.then_some(None)).collect()
                 };
-                let messages = watch::serve(member, self.quota.clone(), requests.boxed()).flat_map(
-                    move |response| {
-                        stream::iter(response.map_or_else(|error| vec![Some(Err(error))], encode))
-                    },
-                );
+                let messages = responses.flat_map(move |response| {
+                    stream::iter(response.map_or_else(|error| vec![Some(Err(error))], &encode))
+                });
                 messages.scan((), |(), message| std::future::ready(message)).boxed()
             }
             Streaming::KeepAlive => {
                 let renew = move |request: Result<Bytes>| {
                     let member = Arc::clone(&member);
                     async move {
-                        Ok(member.keep_alive(format.decode(request?)?).await?.encode_as(format))
+                        let response = member.keep_alive(format.decode(request?)?).await?;
+                        Ok(response.streamed(format)?.into())
                     }
                 };
                 requests.map(renew).buffered(CONCURRENT_RENEWALS).boxed()
@@ -204,12 +234,19 @@ impl Call {
                     async move { member.observe(format.decode(request)?).await }
                 };
                 let responses = requests.take(1).and_then(observe).try_flatten();
-                responses.map_ok(move |response| response.encode_as(format)).boxed()
+                let encode = move |response: LeaderResponse| {
+                    let share = share.clone();
+                    async move {
+                        share.cover_when_free(response.bytes(format)).await?;
+                        Ok(share.attach(response.streamed(format)?, false))
+                    }
+                };
+                responses.and_then(encode).boxed()
             }
             Streaming::Health => {
                 let watch = move |request: Result<Bytes>| -> Result<_> {
                     let responses = member.watch_health(&format.decode(request?)?);
-                    Ok(responses.map(move |response| Ok(response.encode_as(format))))
+                    Ok(responses.map(move |response| Ok(response.streamed(format)?.into())))
                 };
                 requests.take(1).map(watch).try_flatten().boxed()
             }
@@ -219,6 +256,10 @@ impl Call {
             Ok(response?.map(|response| (response, (call, responses))))
         };
         stream::try_unfold((self, responses), next).boxed()
+    }
+
+    fn share(&self, lane: Lane) -> Share {
+        Share::new(Arc::clone(&self.peer), lane, self.format.expansion())
     }
 
     /// Runs a call that can wait for any time.
@@ -260,6 +301,14 @@ impl Call {
 }
 
 impl Format {
+    /// Roughly its bytes for one of protobuf.
+    const fn expansion(self) -> usize {
+        match self {
+            Self::Protobuf => 1,
+            Self::Json => 2,
+        }
+    }
+
     fn decode<T: Message + Json + Default>(self, bytes: Bytes) -> Result<T> {
         match self {
             Self::Protobuf => T::decode(bytes).map_err(Error::invalid),
@@ -275,21 +324,25 @@ impl Format {
 trait Encode: Send {
     /// Roughly its encoded size.
     fn bytes(&self, format: Format) -> usize;
-    fn encode_as(&self, format: Format) -> Bytes;
+
+    /// Encodes it as it is sent, so that it need not be copied again. `bytes` is its rough size.
+    fn encode_as(&self, format: Format, lane: Lane, bytes: usize) -> Result<Vec<u8>>;
+
+    fn streamed(&self, format: Format) -> Result<Vec<u8>> {
+        self.encode_as(format, Lane::Streams, self.bytes(format))
+    }
 }
 
 impl<T: Message + Json> Encode for T {
     fn bytes(&self, format: Format) -> usize {
-        self.encoded_len() * if format == Format::Json { 2 } else { 1 }
+        self.encoded_len().saturating_mul(format.expansion())
     }
 
-    fn encode_as(&self, format: Format) -> Bytes {
-        if format == Format::Protobuf {
-            return self.encode_to_vec().into();
+    fn encode_as(&self, format: Format, lane: Lane, bytes: usize) -> Result<Vec<u8>> {
+        match format {
+            Format::Protobuf => grpc::frame(self, bytes),
+            Format::Json => Ok(json::encode(self, bytes, lane == Lane::Streams)),
         }
-        let mut out = String::with_capacity(256);
-        self.write(&mut out, &[]);
-        out.into()
     }
 }
 
@@ -312,5 +365,4 @@ fn unsupported(path: &str) -> Error {
     Error::unsupported(&format!("{} is not supported: {way}", path.escape_debug()))
 }
 
-const MAX_RESPONSE_BYTES: usize = 1 << 30;
 const CONCURRENT_RENEWALS: usize = 32;

@@ -5,6 +5,7 @@ use coracle_store::mvcc::{Item, KeyRange, View};
 
 use crate::error::{self, Result};
 use crate::messages::{KeyValue, RangeRequest, RangeResponse, ResponseHeader};
+use crate::share::{Share, Size};
 
 /// An empty end means one key, and a zero byte means no end.
 pub fn key_range(key: &[u8], end: &[u8]) -> KeyRange {
@@ -39,11 +40,35 @@ impl RangeRequest {
         positive(self.revision)
     }
 
+    /// Like [`answer`](Self::answer), but first takes the memory for it.
+    pub fn answer_within(
+        &self,
+        share: &Share,
+        view: &View,
+        header: &ResponseHeader,
+    ) -> Result<RangeResponse> {
+        share.add(self.size(view))?;
+        Ok(self.answer(view, header))
+    }
+
+    /// The size of the answer. If that is a limited part of another order, it is an upper bound.
+    pub fn size(&self, view: &View) -> Size {
+        let (range, limit) = (self.range(), if self.count_only { 0 } else { self.limit() });
+        let size = |item: Item| {
+            if self.keys_only { Size { keys: 1, bytes: item.key.len() } } else { Size::from(&item) }
+        };
+        let sizes = view.items(&range).filter(|item| self.accepts(item)).map(size);
+        if self.is_sorted() || limit == 0 {
+            return sizes.take(limit).sum();
+        }
+        let mut longest = 0;
+        let all: Size = sizes.inspect(|size| longest = size.bytes.max(longest)).sum();
+        Size { keys: all.keys.min(limit), bytes: all.bytes.min(longest.saturating_mul(limit)) }
+    }
+
     pub fn answer(&self, view: &View, header: &ResponseHeader) -> RangeResponse {
-        let range = self.range();
-        let limit = positive(self.limit).and_then(|it| it.try_into().ok()).unwrap_or(usize::MAX);
-        let is_sorted = self.sort_target == 0 && self.sort_order != DESCEND;
-        let needed = if is_sorted { limit.saturating_add(1) } else { usize::MAX };
+        let (range, limit) = (self.range(), self.limit());
+        let needed = if self.is_sorted() { limit.saturating_add(1) } else { usize::MAX };
         let items = view.items(&range).filter(|item| self.accepts(item));
         let mut items: Vec<Item> = items.take(if self.count_only { 0 } else { needed }).collect();
         items.sort_by(|a, b| {
@@ -62,6 +87,15 @@ impl RangeRequest {
             kvs.iter_mut().for_each(|kv| kv.value = Bytes::new());
         }
         RangeResponse { header: Some(header.clone()), kvs, more, count: view.count(&range) as u64 }
+    }
+
+    fn limit(&self) -> usize {
+        positive(self.limit).and_then(|it| it.try_into().ok()).unwrap_or(usize::MAX)
+    }
+
+    /// Whether the view's order is the one that it asks for.
+    const fn is_sorted(&self) -> bool {
+        self.sort_target == 0 && self.sort_order != DESCEND
     }
 
     fn accepts(&self, item: &Item) -> bool {

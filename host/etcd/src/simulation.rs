@@ -23,6 +23,7 @@ use crate::messages::{
     RangeRequest, RequestOp, ResponseHeader, TxnRequest, WatchCreateRequest, WatchRequest,
 };
 use crate::quota::Quota;
+use crate::share::Share;
 
 /// The API of one node, in whichever process runs there.
 struct Api {
@@ -82,6 +83,7 @@ impl Api {
             crate::watch::serve(
                 Arc::clone(&member),
                 Quota::new(),
+                Share::default(),
                 stream::iter([Ok(request)]).boxed(),
             )
         };
@@ -114,11 +116,11 @@ impl Frontend for Api {
                 success: vec![RequestOp { request_put: Some(put), ..RequestOp::default() }],
                 failure: Vec::new(),
             };
-            let response = self.call(&member, member.txn(txn))?.ok()?;
+            let response = self.call(&member, member.txn(txn, &Share::default()))?.ok()?;
             self.swaps.update(|count| count + u64::from(response.succeeded));
             (response.header.unwrap(), response.succeeded)
         } else {
-            (self.call(&member, member.put(put))?.ok()?.header.unwrap(), true)
+            (self.call(&member, member.put(put, &Share::default()))?.ok()?.header.unwrap(), true)
         };
         Some((Epoch(header.cluster_id), succeeded.then_some(header.revision)))
     }
@@ -126,7 +128,7 @@ impl Frontend for Api {
     fn read(&self, key: &str) -> Option<(Epoch, Option<Versioned>)> {
         let member = self.member()?;
         let range = RangeRequest { key: bytes(key), ..RangeRequest::default() };
-        let mut response = self.call(&member, member.range(range))?.ok()?;
+        let mut response = self.call(&member, member.range(range, &Share::default()))?.ok()?;
         Some((Epoch(response.header.unwrap().cluster_id), response.kvs.pop().map(versioned)))
     }
 
@@ -158,7 +160,7 @@ impl Gateway for Api {
         };
         let txn =
             TxnRequest { success: steps.iter().map(operation).collect(), ..TxnRequest::default() };
-        self.call(&member, member.txn(txn))?.ok().map(drop)
+        self.call(&member, member.txn(txn, &Share::default()))?.ok().map(drop)
     }
 
     /// Reads two keys at a time, all at the revision of the first page.
@@ -167,7 +169,7 @@ impl Gateway for Api {
         let (key, range_end) = (bytes(prefix), end_of(prefix).into());
         let mut range = RangeRequest { key, range_end, limit: 2, ..RangeRequest::default() };
         loop {
-            let page = self.call(&member, member.range(range.clone()))?.ok()?;
+            let page = self.call(&member, member.range(range.clone(), &Share::default()))?.ok()?;
             if range.revision == 0 {
                 range.revision = page.header.unwrap().revision.cast_signed();
             }
@@ -198,7 +200,7 @@ impl Gateway for Api {
         self.call(&member, member.grant(LeaseGrantRequest { ttl: seconds.cast_signed(), id }))?
             .ok()?;
         let put = PutRequest { key: bytes(key), lease: id, ..PutRequest::default() };
-        self.call(&member, member.put(put))?.ok().map(|_| id.cast_unsigned())
+        self.call(&member, member.put(put, &Share::default()))?.ok().map(|_| id.cast_unsigned())
     }
 
     fn renew(&self, lease: u64) -> Option<Option<Duration>> {

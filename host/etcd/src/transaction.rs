@@ -11,6 +11,7 @@ use crate::messages::{
     RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
 use crate::range::key_range;
+use crate::share::Size;
 
 /// A validated transaction.
 #[derive(Default)]
@@ -136,6 +137,28 @@ impl DeleteRangeRequest {
         }
         Ok(Step::Delete(key_range(&self.key, &self.range_end)))
     }
+}
+
+/// The size of what [`respond`] adds to the answers at earlier revisions. `None` in the same case.
+pub fn measure(txn: &TxnRequest, outcomes: &mut std::slice::Iter<'_, Outcome>) -> Option<Size> {
+    let Outcome::Tested(succeeded) = *outcomes.next()? else { return None };
+    let size = |request| {
+        let operation = operation(request)?;
+        if let Operation::Txn(txn) = operation {
+            return measure(txn, outcomes);
+        }
+        Some(match (operation, outcomes.next()?) {
+            (Operation::Range(range), Outcome::Read(now)) if range.past().is_none() => {
+                range.size(now)
+            }
+            (Operation::Put(put), Outcome::Put(Some(before))) if put.prev_kv => before.into(),
+            (Operation::Delete(delete), Outcome::Deleted(items)) if delete.prev_kv => {
+                items.iter().map(Size::from).sum()
+            }
+            _ => Size::default(),
+        })
+    };
+    if succeeded { &txn.success } else { &txn.failure }.iter().map(size).sum()
 }
 
 /// Builds the response. `past` has the answers to [`Program::past`]. `None` if the outcomes are those

@@ -13,18 +13,21 @@ use tokio::select;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::Code;
 
-use crate::error::{Error, Result};
+use crate::error::{self, Error, Result};
 use crate::feed::{Delivery, Feed, Mailbox, Subscription};
 use crate::member::EtcdApi;
 use crate::messages::{Event, KeyValue, WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::quota::{MAX_WATCHES, Quota, Ticket};
 use crate::range::{key_range, positive};
+use crate::share::{Share, Size};
 
 type Requests = BoxStream<'static, Result<WatchRequest>>;
 
 struct Stream {
     member: Arc<EtcdApi>,
     quota: Quota,
+    /// The memory of the events in `output`.
+    share: Share,
     requests: Fuse<ReadyChunks<Requests>>,
     /// The rest of the requests that arrived together.
     batch: std::vec::IntoIter<Result<WatchRequest>>,
@@ -55,6 +58,7 @@ struct Watch {
 pub fn serve(
     member: Arc<EtcdApi>,
     quota: Quota,
+    share: Share,
     requests: Requests,
 ) -> BoxStream<'static, Result<WatchResponse>> {
     let interval = member.options.progress_interval;
@@ -63,6 +67,7 @@ pub fn serve(
     let state = Stream {
         member,
         quota,
+        share,
         requests: requests.ready_chunks(BATCH_REQUESTS).fuse(),
         batch: Vec::new().into_iter(),
         has_asked: false,
@@ -97,8 +102,8 @@ impl Stream {
         }
         if self.owed > 0 {
             self.owed -= 1;
-            self.mailbox.take().into_iter().for_each(|delivery| self.on_delivery(delivery));
-            return Ok(());
+            let Some(delivery) = self.mailbox.take() else { return Ok(()) };
+            return self.on_delivery(delivery).await;
         }
         if let Some(request) = self.batch.next() {
             self.on_request(request?).await?;
@@ -113,7 +118,7 @@ impl Stream {
             Some(batch) = self.requests.next() => {
                 (self.batch, self.has_asked) = (batch.into_iter(), false);
             }
-            delivery = mailbox.next() => self.on_delivery(delivery),
+            delivery = mailbox.next() => self.on_delivery(delivery).await?,
             has_ended = reach(feed.as_deref(), awaited) => if has_ended {
                 return Err(new_epoch());
             },
@@ -229,6 +234,15 @@ impl Stream {
         }
         match page {
             Ok((revisions, next)) => {
+                let size = self.size(id, revisions.iter().flat_map(|it| &it.updates));
+                let taken = self.share.add(size);
+                if taken == Err(error::NO_MEMORY) {
+                    // Each waiting stream would keep a page of its own.
+                    drop(revisions);
+                    self.behind = Some((id, from, through));
+                    return self.share.wait().await;
+                }
+                taken?;
                 let mut updates = revisions
                     .iter()
                     .flat_map(|it| it.updates.iter().map(|update| (it.number, update)));
@@ -251,25 +265,43 @@ impl Stream {
         Ok(())
     }
 
-    fn on_delivery(&mut self, Delivery { to, revision, updates }: Delivery) {
+    async fn on_delivery(&mut self, Delivery { to, revision, updates }: Delivery) -> Result<()> {
         // The watch may have been canceled, and its id used again.
         if !self.watches.get(&to.id).is_some_and(|watch| Arc::ptr_eq(&watch.subscription, &to)) {
-            return;
+            return Ok(());
         }
         if let Some(updates) = updates {
-            return self.send(to.id, &mut updates.iter().map(|update| (revision, &**update)));
+            let size = self.size(to.id, updates.iter().map(Arc::as_ref));
+            self.share.add_when_free(size).await?;
+            self.send(to.id, &mut updates.iter().map(|update| (revision, &**update)));
+        } else {
+            let subscription = self.subscribe(to.id, to.range.clone(), revision);
+            self.watches.entry(to.id).and_modify(|watch| watch.subscription = subscription);
         }
-        let subscription = self.subscribe(to.id, to.range.clone(), revision);
-        self.watches.entry(to.id).and_modify(|watch| watch.subscription = subscription);
+        Ok(())
+    }
+
+    /// The size of a watch's events for these updates.
+    fn size<'a>(&self, id: i64, updates: impl Iterator<Item = &'a Update>) -> Size {
+        let Some(Watch { request, .. }) = self.watches.get(&id) else { return Size::default() };
+        let size = |update: &Update| {
+            let removed = Size { keys: 1, bytes: update.key.len() };
+            let before = update.before.as_ref().filter(|_| request.prev_kv);
+            update.after.as_ref().map_or(removed, Size::from)
+                + before.map(Size::from).unwrap_or_default()
+        };
+        updates.filter(|update| request.wants(update)).map(size).sum()
     }
 
     /// Queues the events of whole revisions as one response, or as its fragments.
     fn send(&mut self, id: i64, updates: &mut dyn Iterator<Item = (u64, &Update)>) {
         let Some(Watch { request, .. }) = self.watches.get(&id) else { return };
-        let events = updates.map(|(revision, update)| event(update, revision, request.prev_kv));
-        // Filters have the numbers of the events that they remove.
-        let events: Vec<_> = events.filter(|it| !request.filters.contains(&it.kind)).collect();
-        let Some(last) = events.last().and_then(|event| event.kv.as_ref()) else { return };
+        let wanted = updates.filter(|(_, update)| request.wants(update));
+        let events: Vec<_> =
+            wanted.map(|(revision, it)| event(it, revision, request.prev_kv)).collect();
+        let Some(last) = events.last().and_then(|event| event.kv.as_ref()) else {
+            return self.share.release();
+        };
         let empty = self.response(id, last.mod_revision);
         let (mut response, mut bytes) = (empty.clone(), 0);
         for event in events {
@@ -313,6 +345,13 @@ impl Stream {
         let epoch = self.feed.as_ref().map_or(Epoch(0), |feed| feed.epoch);
         let header = Some(self.member.header(epoch, revision));
         WatchResponse { header, watch_id, ..WatchResponse::default() }
+    }
+}
+
+impl WatchCreateRequest {
+    /// Filters have the numbers of the events that they remove.
+    fn wants(&self, update: &Update) -> bool {
+        !self.filters.contains(&i32::from(update.after.is_none()))
     }
 }
 

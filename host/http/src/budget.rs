@@ -99,6 +99,21 @@ impl Budget {
         permit.ok().map(|permit| Reservation { permit: Some(permit), ..Reservation::default() })
     }
 
+    /// Raises a reservation to `bytes` within a connection's `part`, without waiting. If that fails,
+    /// its bytes are returned.
+    pub fn try_raise(&self, part: &Self, reservation: &mut Reservation, bytes: usize) -> bool {
+        if self.is_exempt(bytes) || reservation.bytes() >= bytes.min(self.most) {
+            return true;
+        }
+        *reservation = Reservation::default();
+        let take = |from: &Self| from.try_resize(Reservation::default(), bytes)?.permit;
+        let Some((part, permit)) = take(part).and_then(|part| Some((part, take(self)?))) else {
+            return false;
+        };
+        *reservation = Reservation { permit: Some(permit), part: Some(part), _hold: None };
+        true
+    }
+
     fn count(&self, bytes: usize) -> u32 {
         u32::try_from(bytes.min(self.most)).unwrap_or(u32::MAX)
     }

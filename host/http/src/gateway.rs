@@ -17,6 +17,7 @@ mod write_timeout;
 mod x509;
 
 pub use access::{Grant, monitor_token, operator_token, token};
+pub use bodies::Lane;
 pub use protocol::{Busy, Peer, Protocol};
 pub use settings::{Certificate, Settings, Tokens};
 pub use write_timeout::Stream;

@@ -53,11 +53,11 @@ mod simulation;
 pub use backend::Backend;
 pub use batcher::Batcher;
 pub use budget::Reservation;
-#[doc(hidden)] // For coracle-etcd.
-pub use gateway::Grant;
 pub use gateway::{
     Busy, Certificate, Ending, Gateway, Peer, Protocol, Settings, Stream, Tokens, monitor_token,
     operator_token, token,
 };
+#[doc(hidden)] // For coracle-etcd.
+pub use gateway::{Grant, Lane};
 pub use scene::{Actor, Fate, Scene};
 pub use sightings::{Report, Sightings, Tap};

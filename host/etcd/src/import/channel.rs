@@ -79,7 +79,7 @@ impl Channel {
             request = request.header("token", token);
         }
         let request = request.body(()).map_err(text)?;
-        let body = grpc::frame(&message.encode_to_vec()).map_err(|it| text(it.text))?;
+        let body = grpc::frame(message, message.encoded_len()).map_err(|it| text(it.text))?;
         let (status, body) = self.runtime.block_on(self.exchange(request, body.into()))?;
         self.hint = "";
         if status.code() != Code::Ok {

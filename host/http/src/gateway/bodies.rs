@@ -18,6 +18,7 @@ use crate::reply::Problem;
 pub struct Bodies {
     requests: Budget,
     responses: Budget,
+    streams: Budget,
     limits: Limits,
 }
 
@@ -25,18 +26,34 @@ pub struct Bodies {
 pub struct Parts {
     requests: Budget,
     responses: Budget,
+    streams: Budget,
     pub holdings: Arc<Holdings>,
+}
+
+/// The budget that a protocol's output counts against.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)] // For coracle-etcd.
+pub enum Lane {
+    /// Responses, which wait for a limited time.
+    Responses,
+    /// Messages of streams, which wait for any time.
+    Streams,
+}
+
+impl Lane {
+    /// Output up to this length is not counted.
+    pub const EXEMPT_BYTES: usize = SHORT_BYTES;
 }
 
 impl Bodies {
     pub fn new(limits: Limits) -> Self {
         let budget = || Budget::new(BUFFER_BYTES, SHORT_BYTES);
-        Self { requests: budget(), responses: budget(), limits }
+        Self { requests: budget(), responses: budget(), streams: budget(), limits }
     }
 
     pub fn parts(&self) -> Parts {
         let (requests, responses) = (self.requests.part(), self.responses.part());
-        Parts { requests, responses, holdings: Arc::default() }
+        Parts { requests, responses, streams: self.streams.part(), holdings: Arc::default() }
     }
 
     /// Reads a request body of at most `limit` bytes. Keep the reservation until it is processed.
@@ -124,7 +141,7 @@ impl Bodies {
 
     /// Whether a response is waiting for memory.
     pub fn has_waiting_response(&self) -> bool {
-        self.responses.is_contended()
+        self.responses.is_contended() || self.streams.is_contended()
     }
 
     /// Waits for the memory of a response. `None` if none becomes free.
@@ -132,8 +149,25 @@ impl Bodies {
         if self.responses.is_exempt(bytes) {
             return Some(Reservation::default());
         }
-        let reserved = self.responses.reserve_within(&parts.responses, bytes);
-        Some(parts.holdings.add(timeout(self.limits.queue, reserved).await.ok()?))
+        Some(parts.holdings.add(self.claim(Lane::Responses, bytes, parts).await?))
+    }
+
+    /// Like `reserve`, but the client need not make progress yet.
+    pub async fn claim(&self, lane: Lane, bytes: usize, parts: &Parts) -> Option<Reservation> {
+        let (budget, part) = self.budgets(lane, parts);
+        let reserved = budget.reserve_within(part, bytes);
+        match lane {
+            Lane::Responses => timeout(self.limits.queue, reserved).await.ok(),
+            Lane::Streams => Some(reserved.await),
+        }
+    }
+
+    /// The budget of a lane, and a connection's part of it.
+    pub const fn budgets<'a>(&'a self, lane: Lane, parts: &'a Parts) -> (&'a Budget, &'a Budget) {
+        match lane {
+            Lane::Responses => (&self.responses, &parts.responses),
+            Lane::Streams => (&self.streams, &parts.streams),
+        }
     }
 
     /// Runs a read, and counts its response until the client has received it.

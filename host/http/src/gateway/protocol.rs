@@ -9,7 +9,7 @@ use axum::http::{Request, StatusCode};
 use hyper::body::Incoming;
 
 use super::access::Grant;
-use super::bodies::Parts;
+use super::bodies::{Lane, Parts};
 use super::frontend::Frontend;
 use super::slots::Slot;
 use super::write_timeout::Stream;
@@ -117,6 +117,26 @@ impl Peer {
     /// Waits for the memory of a response. `None` if none becomes free in time.
     pub async fn reserve(&self, bytes: usize) -> Option<Reservation> {
         self.frontend.bodies.reserve(bytes, &self.parts).await
+    }
+
+    /// Waits for the memory to build a response. `None` if none becomes free in time.
+    #[doc(hidden)] // For coracle-etcd.
+    pub async fn claim(&self, lane: Lane, bytes: usize) -> Option<Reservation> {
+        self.frontend.bodies.claim(lane, bytes, &self.parts).await
+    }
+
+    /// Raises a claim to `bytes` without waiting. If that fails, the claim is emptied.
+    #[doc(hidden)] // For coracle-etcd.
+    pub fn try_claim(&self, lane: Lane, claim: &mut Reservation, bytes: usize) -> bool {
+        let (budget, part) = self.frontend.bodies.budgets(lane, &self.parts);
+        budget.try_raise(part, claim, bytes)
+    }
+
+    /// Marks a claim's response as ready. From now on, the client must read it if others wait.
+    #[must_use]
+    #[doc(hidden)] // For coracle-etcd.
+    pub fn sending(&self, claim: Reservation) -> Reservation {
+        self.parts.holdings.add(claim)
     }
 
     /// Waits until shutdown begins.
