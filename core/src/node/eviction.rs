@@ -9,7 +9,9 @@ use alloc::vec::Vec;
 
 use super::command::Content;
 use super::{LONG_LEVEL, Node, Platform};
+use crate::encode::read_whole;
 use crate::log::{Entry, EntryKind};
+use crate::machine::StateMachine;
 use crate::raft::ProposeError;
 use crate::status::RoleName;
 use crate::types::{ClientId, Index, SessionId};
@@ -35,17 +37,18 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.sessions.iter()
     }
 
-    /// The number of sessions beyond which this node evicts one while it leads.
+    /// The leader's limit on sessions when it last opened one. `None` until this node has applied
+    /// such an entry.
     #[must_use]
-    pub fn session_limit(&self) -> usize {
-        self.sessions.max_len()
+    pub const fn session_limit(&self) -> Option<usize> {
+        self.sessions.last_limit
     }
 
     /// Makes sure that one more session evicts none of another client, unless those take more than
     /// half of the table.
     #[inline(never)]
     pub(super) fn protect_sessions(&mut self) -> Result<(), ProposeError> {
-        let (limit, applied) = (self.session_limit(), self.raft.applied());
+        let (limit, applied) = (self.sessions.max_len(), self.raft.applied());
         let unapplied = self.raft.last().index.0.saturating_sub(applied.0);
         let has_room = usize::try_from(unapplied)
             .is_ok_and(|unapplied| self.sessions.len().saturating_add(unapplied) < limit);
@@ -107,11 +110,12 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Repeats the last request of each session.
     ///
     /// A duplicate is never executed, so its command does not matter. But a recovery refuses a log
-    /// with one that it cannot decode, so the duplicates borrow a recent one. While the log has
-    /// none, nothing is renewed.
+    /// with one that it cannot decode, so the duplicates carry a stand-in. Without one, nothing is
+    /// renewed.
     fn renew(&mut self, sessions: &[OpenSession]) -> Result<(), ProposeError> {
-        let Some((level, command)) = self.recent_command() else { return Ok(()) };
-        let limit = u64::try_from(self.session_limit()).unwrap_or(u64::MAX);
+        let stand_in = zero_command::<P::Machine>().or_else(|| self.recent_command());
+        let Some((level, command)) = stand_in else { return Ok(()) };
+        let limit = u64::try_from(self.sessions.max_len()).unwrap_or(u64::MAX);
         for &OpenSession { id: session, client, .. } in sessions {
             let (level, content) = match self.sessions.sequence(session) {
                 Some(sequence) => {
@@ -138,10 +142,18 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 }
 
+/// The command whose bytes are all zero, and its level. Most state machines have one.
+fn zero_command<M: StateMachine>() -> Option<(u8, Vec<u8>)> {
+    let mut zeros = (0..=ZEROS.len()).filter_map(|length| ZEROS.get(..length));
+    let level = |bytes: &[u8]| M::level_of(&read_whole::<M::Command<'_>>(bytes)?);
+    zeros.find(|bytes| level(bytes) == Some(1)).map(|bytes| (1, bytes.to_vec()))
+}
+
 fn content_of<'a>(entry: &Entry<'a>) -> Option<Content<'a>> {
     let is_whole = entry.kind == EntryKind::Command && entry.level != LONG_LEVEL;
     Content::read(entry.content()).filter(|_| is_whole)
 }
 
+const ZEROS: &[u8] = &[0; 32];
 /// From level 2 on, an entry begins with the time.
 const TIME_BYTES: usize = crate::varint::MAX_BYTES;

@@ -20,6 +20,9 @@ pub(super) struct Sessions<R, const CAPACITY: usize> {
     max_len: usize,
     #[cfg(feature = "alloc")]
     pub(super) long: super::long::LongState,
+    /// The limit in the last entry that opened a session here. Snapshots do not include it.
+    #[cfg(feature = "alloc")]
+    pub(super) last_limit: Option<usize>,
 }
 
 /// One session.
@@ -61,6 +64,8 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
             max_len: CAPACITY,
             #[cfg(feature = "alloc")]
             long: super::long::LongState::default(),
+            #[cfg(feature = "alloc")]
+            last_limit: None,
         }
     }
 
@@ -97,6 +102,10 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
             return Ok((session.id, 0));
         }
         let bound = usize::try_from(most).unwrap_or(usize::MAX);
+        #[cfg(feature = "alloc")]
+        {
+            self.last_limit = Some(bound);
+        }
         if self.open.is_full() && bound > CAPACITY {
             return Err(TooFewSessions { needed: most });
         }
@@ -172,8 +181,12 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
 impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
     /// A copy that admits the same commands.
     pub(super) fn without_responses(&self) -> Sessions<(), CAPACITY> {
-        let mut copy =
-            Sessions { open: Table::new(), max_len: self.max_len, long: self.long.clone() };
+        let mut copy = Sessions {
+            open: Table::new(),
+            max_len: self.max_len,
+            long: self.long.clone(),
+            last_limit: self.last_limit,
+        };
         for &Session { id, client, used, ref last } in self.open.iter() {
             let last = last.as_ref().map(|&Last { sequence, entry, .. }| Last {
                 sequence,

@@ -167,7 +167,12 @@ impl<M: ThreadMachine> Member<M> {
             outgoing: vec![0; usize::from(DATAGRAM_BYTES) + settings.command_bytes].into(),
             contacts: Contacts::new(&roster, &settings, &inquiries),
             forwarder: Forwarder::new(),
-            commands: Commands::new(roster.listen, patience, ChaCha8Rng::from_rng(&mut random)),
+            commands: Commands::new(
+                roster.listen,
+                patience,
+                settings.tables,
+                ChaCha8Rng::from_rng(&mut random),
+            ),
             reads: Reads::new(patience),
             reorder: Reorder::default(),
             uploads: Uploads::new(settings.command_bytes, random.next_u32()),

@@ -7,29 +7,37 @@ use std::time::Duration;
 use coracle::TableLimits;
 use coracle_product::{Sim, Spec, Trace};
 use coracle_server::{Submission, Submitted};
-use coracle_store::{Change, direct};
+use coracle_store::{Change, LeaseId, direct};
 
-use crate::{SECOND, hand_to, status, until_settled};
+use crate::{SECOND, hand_to, status, two_and_a_witness, until_leader, until_settled};
 
 /// Three members whose syncs take up to 40 ms.
 fn slow_trio(sim: &Sim, sessions: usize) {
-    let spec = Spec {
+    sim.cluster(3, &slow(sessions));
+    until_leader(sim);
+    hand_to(sim, 1);
+}
+
+fn slow(sessions: usize) -> Spec {
+    Spec {
         sync: Duration::from_millis(40),
         tables: TableLimits { sessions, pending: 5000 },
         log: (1 << 20, 1 << 14),
         window: 128 << 10,
         ..Spec::default()
-    };
-    sim.cluster(3, &spec);
-    crate::until_leader(sim);
-    hand_to(sim, 1);
+    }
 }
 
 /// Keeps as many commands waiting at each of these members as the table has sessions, and returns
 /// how many each finished within `span`. Every command must succeed.
 fn load(sim: &Sim, ids: &[u32], span: Duration) -> Vec<u64> {
+    load_of(sim, ids, span, 16)
+}
+
+/// The same with values of this length.
+fn load_of(sim: &Sim, ids: &[u32], span: Duration, bytes: usize) -> Vec<u64> {
     let writers = u64::from(status(sim, 1).limits.sessions.bound);
-    let command = direct::encode_change(&Change::new().set("key", "value"), None).unwrap();
+    let command = direct::encode_change(&Change::new().set("key", vec![7; bytes]), None).unwrap();
     let counts = |_| (0, Arc::new(AtomicU64::new(0)));
     let mut members: Vec<(u64, Arc<AtomicU64>)> = ids.iter().map(counts).collect();
     let end = sim.now() + span;
@@ -105,5 +113,66 @@ fn idle_clients_keep_their_sessions_while_the_load_moves_between_members() {
             client.change(&change).unwrap();
         }
         assert_eq!(status(sim, 1).counters.sessions_expired, 0);
+    });
+}
+
+#[test]
+fn a_follower_keeps_to_the_smaller_table_of_its_leader() {
+    Sim::test(|sim| {
+        slow_trio(sim, 1024);
+        sim.stop(1);
+        sim.until("it has stopped", || !sim.runs(1));
+        sim.configure(1, |spec| spec.tables.sessions = 64);
+        sim.start(1);
+        until_leader(sim);
+        hand_to(sim, 1);
+        load(sim, &[2], SECOND);
+        assert!(open_sessions(sim) <= 40);
+    });
+}
+
+#[test]
+fn other_clients_keep_their_sessions_beside_long_values() {
+    Sim::test(|sim| {
+        sim.cluster(3, &Spec { log: (64 << 10, 256), ..slow(32) });
+        until_leader(sim);
+        let (mut client, change) = (sim.client(&[1]), Change::new().set("other", "client"));
+        client.change(&change).unwrap();
+        for id in [1, 2, 3, 1, 2] {
+            load_of(sim, &[id], 2 * SECOND, 2000);
+        }
+        assert!(status(sim, 1).counters.sessions_evicted > 0);
+        client.change(&change).unwrap();
+    });
+}
+
+#[test]
+fn leases_work_while_writes_wait_for_a_second_copy() {
+    Sim::test(|sim| {
+        two_and_a_witness(sim, &Spec { copies: 2, ..Spec::default() });
+        hand_to(sim, 1);
+        load(sim, &[1], SECOND / 10);
+        sim.crash(2);
+        sim.sleep(SECOND);
+        let (member, (sender, outcomes)) = (sim.handle(1).unwrap(), std::sync::mpsc::channel());
+        let write = direct::encode_change(&Change::new().set("key", "value"), None).unwrap();
+        let waiting: Vec<_> =
+            (0..200).map(|_| member.submit(Submission::new(write.clone()))).collect();
+        sim.serve_handles(1);
+        sim.sleep(SECOND);
+
+        let grant = Submission::new(direct::encode_lease(4 * SECOND)).without_copies();
+        let granted = sender.clone();
+        member.submit(grant).then(move |it| {
+            granted.send(matches!(it, Ok(Submitted::Applied { .. }))).unwrap();
+        });
+        let renewal = direct::encode_renewal(LeaseId(1), status(sim, 1).epoch);
+        member.begin_renewal_within(SECOND, renewal).then(move |it| {
+            sender.send(matches!(it, Ok(Submitted::Applied { .. }))).unwrap();
+        });
+        sim.serve_handles(1);
+        sim.sleep(SECOND / 2);
+        assert_eq!(outcomes.try_iter().collect::<Vec<_>>(), [true, true]);
+        drop(waiting);
     });
 }

@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use coracle::{
-    ClientEvent, ClientId, Epoch, Fate, Index, NodeId, OpenSession, Outcome, StateMachine, Ticket,
-    Ticks,
+    ClientEvent, ClientId, Epoch, Fate, Index, NodeId, OpenSession, Outcome, StateMachine,
+    TableLimits, Ticket, Ticks,
 };
 use rand_chacha::ChaCha8Rng;
 
@@ -36,15 +36,42 @@ pub struct Commands {
     progress_at: Ticks,
     /// The commands in flight, in the order in which they started.
     running: Vec<Running>,
-    /// How many of them came from the first queue.
-    slow: usize,
+    /// How many of them came from each queue.
+    counts: [usize; QUEUES.len()],
     /// The place of the command that got the last reply. The next reply is usually for its neighbour.
     answered: usize,
     share: Share,
     /// Clients between two commands, the most recently used last.
     idle: Vec<LongClient>,
-    /// Ordered and long commands, which may use only half of the sessions, and all others.
-    queues: [VecDeque<(Submission, Caller)>; 2],
+    /// The same for renewals, which need no session.
+    renewers: Vec<LongClient>,
+    queues: [VecDeque<(Submission, Caller)>; QUEUES.len()],
+}
+
+/// Commands wait in several queues, so that those which can be stuck for long block no others.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Queue {
+    /// Queries that keep leases alive.
+    Renewals,
+    /// Short commands that take effect even while the cluster has too few copies.
+    WithoutCopies,
+    /// Ordered and long commands.
+    Slow,
+    Quick,
+}
+
+const QUEUES: [Queue; 4] = [Queue::Renewals, Queue::WithoutCopies, Queue::Slow, Queue::Quick];
+
+impl Queue {
+    const fn of(submission: &Submission) -> Self {
+        match submission.kind {
+            Kind::Renewal => Self::Renewals,
+            Kind::Ordered => Self::Slow,
+            _ if submission.bytes.len() > SHORT_BYTES => Self::Slow,
+            _ if submission.needs_copies => Self::Quick,
+            _ => Self::WithoutCopies,
+        }
+    }
 }
 
 struct Caller {
@@ -59,13 +86,18 @@ struct Running {
     submission: Submission,
     /// `None` once it has ended.
     caller: Option<Caller>,
-    queue: usize,
+    queue: Queue,
     /// Whether it waits for its predecessor's session to open.
     is_blocked: bool,
 }
 
 impl Commands {
-    pub const fn new(own: SocketAddr, patience: Ticks, random: ChaCha8Rng) -> Self {
+    pub const fn new(
+        own: SocketAddr,
+        patience: Ticks,
+        tables: TableLimits,
+        random: ChaCha8Rng,
+    ) -> Self {
         Self {
             own,
             patience,
@@ -73,24 +105,24 @@ impl Commands {
             now: Ticks(0),
             progress_at: Ticks(0),
             running: Vec::new(),
-            slow: 0,
+            counts: [0; _],
             answered: 0,
-            share: Share::new(),
+            share: Share::new(tables),
             idle: Vec::new(),
-            queues: [VecDeque::new(), VecDeque::new()],
+            renewers: Vec::new(),
+            queues: [const { VecDeque::new() }; _],
         }
     }
 
     pub fn add(&mut self, submission: Submission, done: Done, now: Ticks) {
         let limit = submission.limit.map_or(self.patience, ticks);
-        let is_quick = submission.kind != Kind::Ordered && submission.bytes.len() <= SHORT_BYTES;
-        self.queues[usize::from(is_quick)]
+        self.queues[Queue::of(&submission) as usize]
             .push_back((submission, Caller { since: now, limit, done }));
     }
 
     #[inline]
     pub fn is_idle(&self) -> bool {
-        self.running.is_empty() && self.queues[0].is_empty() && self.queues[1].is_empty()
+        self.running.is_empty() && self.queues.iter().all(VecDeque::is_empty)
     }
 
     /// Advances the clock, and fails the commands that have taken too long.
@@ -129,7 +161,7 @@ impl Commands {
                 }
             };
             (caller.done)(ending);
-            self.slow -= usize::from(running.queue == 0);
+            self.counts[running.queue as usize] -= 1;
             false
         });
         for queue in &mut self.queues {
@@ -141,7 +173,7 @@ impl Commands {
 
     #[inline(never)]
     pub fn deadline(&self) -> Option<Ticks> {
-        if (0..2).any(|queue| !self.queues[queue].is_empty() && self.has_session_for(queue)) {
+        if QUEUES.into_iter().any(|queue| self.may_start(queue)) {
             return Some(self.now);
         }
         let unblocked = self.running.iter().filter(|running| !running.is_blocked);
@@ -158,7 +190,7 @@ impl Commands {
         let from_last = self.answered.min(self.running.len());
         let mut places = (from_last..self.running.len()).chain(0..from_last);
         let Some(place) = places.find(|place| self.running[*place].client.id() == client) else {
-            return self.idle.iter().any(|idle| idle.id() == client);
+            return self.idle.iter().chain(&self.renewers).any(|idle| idle.id() == client);
         };
         self.answered = place;
         let running = &mut self.running[place];
@@ -192,11 +224,11 @@ impl Commands {
         {
             self.count_sessions(node);
         }
-        for queue in 0..2 {
-            while !self.queues[queue].is_empty() && self.has_session_for(queue) {
+        for queue in QUEUES {
+            while self.may_start(queue) {
                 // A command in a session that has ended would fail with an unknown outcome.
                 while self.idle.pop_if(|client| is_stale(client)).is_some() {}
-                if let Some((submission, caller)) = self.queues[queue].pop_front() {
+                if let Some((submission, caller)) = self.queues[queue as usize].pop_front() {
                     self.start(queue, submission, caller);
                 }
             }
@@ -204,9 +236,17 @@ impl Commands {
         self.poll_running(started, send);
     }
 
-    fn has_session_for(&self, queue: usize) -> bool {
-        let limit = self.share.limit();
-        self.running.len() < limit && (queue == 1 || self.slow < limit / 2)
+    /// Whether this queue has a command, and there is room for it.
+    fn may_start(&self, queue: Queue) -> bool {
+        let (limit, count) = (self.share.limit(), self.counts[queue as usize]);
+        let has_session = self.running.len() - self.counts[Queue::Renewals as usize] < limit;
+        let has_room = match queue {
+            Queue::Renewals => count < RENEWALS,
+            Queue::WithoutCopies => has_session || count == 0,
+            Queue::Slow => has_session && count < limit * 3 / 4,
+            Queue::Quick => has_session,
+        };
+        has_room && !self.queues[queue as usize].is_empty()
     }
 
     #[cold]
@@ -215,8 +255,10 @@ impl Commands {
         let mut own: Vec<ClientId> = clients.map(|client| client.id()).collect();
         own.sort_unstable();
         self.share.count(self.now, node, |client| own.binary_search(&client).is_ok());
-        let capacity = node.session_limit();
-        if self.idle.len() > FLOOR && node.session_count() > capacity / 2 {
+        if let Some(capacity) = node.session_limit()
+            && self.idle.len() > FLOOR
+            && node.session_count() > capacity / 2
+        {
             self.drop_endangered(node.sessions_after_log(), capacity);
         }
     }
@@ -235,12 +277,12 @@ impl Commands {
         self.idle.extract_if(older, is_endangered).for_each(drop);
     }
 
-    fn start(&mut self, queue: usize, mut submission: Submission, caller: Caller) {
+    fn start(&mut self, queue: Queue, mut submission: Submission, caller: Caller) {
         let bytes = std::mem::take(&mut submission.bytes);
         match self.start_client(&submission, bytes) {
             Ok(client) => {
                 let caller = Some(caller);
-                self.slow += usize::from(queue == 0);
+                self.counts[queue as usize] += 1;
                 self.running.push(Running { client, submission, caller, queue, is_blocked: false });
             }
             Err(failure) => (caller.done)(Ending::Failed(failure, None)),
@@ -253,7 +295,12 @@ impl Commands {
         bytes: Vec<u8>,
     ) -> Result<LongClient, Failure> {
         let kind = submission.kind;
-        let mut client = match self.idle.pop_if(|_| kind != Kind::Ticket) {
+        let idle = match kind {
+            Kind::Ordered | Kind::Unordered => self.idle.pop(),
+            Kind::Renewal => self.renewers.pop(),
+            Kind::Ticket => None,
+        };
+        let mut client = match idle {
             Some(client) => client,
             None => forked_client(&[server(self.own)], &mut self.random)
                 .map(LongClient::new)
@@ -292,11 +339,13 @@ impl Commands {
             }
         }
         for mut ended in self.running.extract_if(from.., |running| running.caller.is_none()) {
-            self.slow -= usize::from(ended.queue == 0);
-            // A ticket's session belongs to whoever holds the token.
-            if ended.submission.kind != Kind::Ticket {
-                ended.client.restart(None);
-                self.idle.push(ended.client);
+            self.counts[ended.queue as usize] -= 1;
+            ended.client.restart(None);
+            match ended.submission.kind {
+                Kind::Ordered | Kind::Unordered => self.idle.push(ended.client),
+                Kind::Renewal => self.renewers.push(ended.client),
+                // A ticket's session belongs to whoever holds the token.
+                Kind::Ticket => {}
             }
         }
     }
@@ -351,3 +400,6 @@ pub fn no_answer(limit: Ticks, leader: Option<NodeId>) -> String {
         Some(leader) => format!("{unanswered} from node {leader}, the leader"),
     }
 }
+
+/// The most renewals in flight.
+const RENEWALS: usize = 128;

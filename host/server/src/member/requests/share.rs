@@ -3,12 +3,14 @@
 //! Each takes a session, and all members together use at most half of the table. They need not
 //! talk about it: each sees in its own copy of the table which sessions were used lately.
 
-use coracle::{ClientId, Index, OpenSession, StateMachine, Ticks};
+use coracle::{ClientId, Index, OpenSession, StateMachine, TableLimits, Ticks};
 
 use crate::platform::HostNode;
 
 pub struct Share {
     limit: usize,
+    /// This member's own settings. Other clients keep half of the pending requests too.
+    tables: TableLimits,
     /// A session is in use if a later entry than this one has used it.
     horizon: Index,
     /// The next horizon, and when it was the last applied entry.
@@ -25,8 +27,14 @@ struct Used {
 }
 
 impl Share {
-    pub const fn new() -> Self {
-        Self { limit: FLOOR, horizon: Index::ZERO, mark: (Index::ZERO, Ticks(0)), counted: None }
+    pub const fn new(tables: TableLimits) -> Self {
+        Self {
+            limit: FLOOR,
+            tables,
+            horizon: Index::ZERO,
+            mark: (Index::ZERO, Ticks(0)),
+            counted: None,
+        }
     }
 
     pub const fn limit(&self) -> usize {
@@ -64,7 +72,11 @@ impl Share {
         let others = soon.iter().filter(|it| is_used(it) && !is_own(it.client)).count();
         let members = &node.raft().configuration().members;
         let servers = members.iter().filter(|member| !member.is_witness()).count();
-        self.limit = Used { own, others }.limit(node.session_limit() / 2, servers.max(1));
+        // The first sessions reveal the size of the leader's table, unless they came in a snapshot.
+        if let Some(sessions) = node.session_limit().or((own > 0).then_some(self.tables.sessions)) {
+            self.limit =
+                Used { own, others }.limit(sessions.min(self.tables.pending) / 2, servers.max(1));
+        }
         self.counted = Some((position(node), now));
     }
 }
@@ -86,7 +98,7 @@ impl Used {
     }
 }
 
-/// The sessions that a member may always use.
+/// The sessions that a member may use however busy the others are, if the table is large enough.
 pub const FLOOR: usize = 8;
 const WINDOW: Ticks = Ticks(500_000);
 const COUNT_INTERVAL: Ticks = Ticks(10_000);
