@@ -31,11 +31,11 @@ fn slow(sessions: usize) -> Spec {
 /// Keeps as many commands waiting at each of these members as the table has sessions, and returns
 /// how many each finished within `span`. Every command must succeed.
 fn load(sim: &Sim, ids: &[u32], span: Duration) -> Vec<u64> {
-    load_of(sim, ids, span, 16)
+    load_of(sim, ids, span, 16, || {})
 }
 
-/// The same with values of this length.
-fn load_of(sim: &Sim, ids: &[u32], span: Duration, bytes: usize) -> Vec<u64> {
+/// The same with values of this length. `check` runs at the end of `span`.
+fn load_of(sim: &Sim, ids: &[u32], span: Duration, bytes: usize, check: impl FnOnce()) -> Vec<u64> {
     let writers = u64::from(status(sim, 1).limits.sessions.bound);
     let command = direct::encode_change(&Change::new().set("key", vec![7; bytes]), None).unwrap();
     let counts = |_| (0, Arc::new(AtomicU64::new(0)));
@@ -56,6 +56,7 @@ fn load_of(sim: &Sim, ids: &[u32], span: Duration, bytes: usize) -> Vec<u64> {
         }
         sim.sleep(SECOND / 200);
     }
+    check();
     let finished = members.iter().map(|(_, done)| done.load(Ordering::Relaxed)).collect();
     sim.until("all commands have ended", || {
         members.iter().all(|(started, done)| done.load(Ordering::Relaxed) == *started)
@@ -86,10 +87,12 @@ fn members_that_get_busy_together_share_half_of_the_sessions() {
         let outcome = Sim::run(seed, Trace::Off, |sim| {
             slow_trio(sim, 240);
             let before = open_sessions(sim);
-            let finished = load(sim, &[1, 2, 3], SECOND);
-            assert!(finished.iter().all(|count| *count > 300), "{finished:?}");
-            let opened = open_sessions(sim) - before;
-            assert!(opened <= 120, "{opened} sessions");
+            // After a second, one that was ahead yields sessions, which then stay in the table.
+            let finished = load_of(sim, &[1, 2, 3], SECOND * 9 / 10, 16, || {
+                let opened = status(sim, 1).limits.sessions.used - before;
+                assert!((100..=120).contains(&opened), "{opened} sessions");
+            });
+            assert!(finished.iter().all(|count| *count > 200), "{finished:?}");
         });
         assert_eq!(outcome.verdict, Ok(()), "seed {seed}");
     }
@@ -136,10 +139,15 @@ fn other_clients_keep_their_sessions_beside_long_values() {
     Sim::test(|sim| {
         sim.cluster(3, &Spec { log: (64 << 10, 256), ..slow(32) });
         until_leader(sim);
+        hand_to(sim, 1);
         let (mut client, change) = (sim.client(&[1]), Change::new().set("other", "client"));
         client.change(&change).unwrap();
-        for id in [1, 2, 3, 1, 2] {
-            load_of(sim, &[id], 2 * SECOND, 2000);
+        // Each restart leaves a member's sessions behind.
+        for _restart in 0..5 {
+            load_of(sim, &[2], SECOND, 2000, || {});
+            sim.kill(2);
+            sim.start(2);
+            until_settled(sim);
         }
         assert!(status(sim, 1).counters.sessions_evicted > 0);
         client.change(&change).unwrap();
