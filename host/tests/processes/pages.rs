@@ -57,6 +57,7 @@ const LONG: &[(&str, &str)] = &[
     ("cargo test -p coracle-host --test udp everything_at_once -- --ignored --nocapture", "chaos"),
     ("cargo test-udp", "processes"),
     ("tests/measure catch-up", BY_HAND),
+    ("tests/measure core --beside --write", BY_HAND),
     ("tests/measure core --rounds 1 --write", BY_HAND),
     ("tests/measure database crashes", BY_HAND),
     ("tests/measure database large", BY_HAND),
