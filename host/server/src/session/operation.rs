@@ -63,8 +63,8 @@ impl Operation {
     }
 }
 
-/// A query that is sent again shortly after its handshake. It is dropped if it overtakes the
-/// handshake's last datagram, and the client would mistake the silence for a held query.
+/// A request that is sent again shortly after its handshake. It is dropped if it overtakes the
+/// handshake's last datagram, and the client would turn to another server, or think that it is held.
 struct Repeat {
     to: SocketAddr,
     datagram: Vec<u8>,
@@ -133,7 +133,7 @@ impl Session {
                 Some(ClientEvent::Send { to, datagram }) => {
                     (self.asks, operation.withheld) = (Some(to), None);
                     self.link.send(to, datagram);
-                    let is_at_risk = operation.surveys.is_held() && self.link.is_shaking_hands(to);
+                    let is_at_risk = self.link.is_shaking_hands(to);
                     operation.repeat =
                         is_at_risk.then(|| Repeat { to, datagram: datagram.to_vec(), due: None });
                 }
@@ -200,7 +200,7 @@ impl Session {
         if !left.is_zero() {
             return left;
         }
-        self.link.send(repeat.to, &repeat.datagram);
+        self.link.send_held(repeat.to, &repeat.datagram);
         *slot = None;
         Duration::MAX
     }

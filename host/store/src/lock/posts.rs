@@ -40,9 +40,10 @@ impl Posts {
         }
     }
 
-    /// Whether each server has shown lately that it holds the watch.
+    /// Whether two servers have shown lately that they hold the watch. A single one could restart
+    /// unnoticed.
     pub(super) fn are_sound(&self) -> bool {
-        !self.posts.is_empty() && self.posts.iter().all(|post| post.has_answered)
+        self.posts.len() > 1 && self.posts.iter().all(|post| post.has_answered)
     }
 
     /// The server that gets the watch next, and its form.

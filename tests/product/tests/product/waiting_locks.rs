@@ -99,12 +99,12 @@ fn a_dead_leader_delays_the_handover_only_by_its_election() {
 }
 
 #[test]
-fn a_dead_follower_delays_the_handover_by_less_than_half_a_second() {
+fn a_dead_follower_delays_the_handover_by_less_than_a_tenth_of_a_second() {
     for (timing, which) in [(lan(), 0), (lan(), 1), (QUIET, 0), (QUIET, 1)] {
         let slowest = slowest_handover("a follower is dead", timing, move |sim, _| {
             unplug(sim, others(until_leader(sim))[which]);
         });
-        assert!(slowest < ms(500));
+        assert!(slowest < ms(100), "{slowest:?}");
     }
 }
 
