@@ -72,18 +72,18 @@ def test_a_client_that_stops_reading_does_not_hold_up_others(cluster):
     server, _ = cluster.form()
     for number in range(17):
         server.put(f"a/{number}", "x" * MIB)
-    server.put("small", "x" * 30 * KIB)
+    server.put("small", "x" * 300 * KIB)
     everything = rpc.RangeRequest(key=b"a/", range_end=b"a0")
     with closing(Connection(server)) as first, closing(Connection(server)) as second:
         first.expect(first.open("KV/Range", everything))
         for _ in range(8):
             first.open("KV/Range", everything)
-        assert len(server.get("small")) == 30 * KIB
+        assert len(server.get("small")) == 300 * KIB
         # All of its calls together had only half of the memory, so it may stay.
         first.expect(first.open("KV/Range", rpc.RangeRequest(key=b"absent")))
 
         second.expect(second.open("KV/Range", everything))
-        assert len(server.get("small")) == 30 * KIB
+        assert len(server.get("small")) == 300 * KIB
         with pytest.raises(ConnectionError):
             for connection in first, second:
                 connection.expect(connection.open("KV/Range", rpc.RangeRequest(key=b"absent")))

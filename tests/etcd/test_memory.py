@@ -159,3 +159,28 @@ def test_a_response_that_is_too_long_is_refused_before_it_is_built(cluster):
     with pytest.raises(Refused, match="exceeds 1 GiB"):
         server.call("kv/txn", success=[{"request_range": prefix("k/")}] * 128)
     assert peak(cluster.processes[server.node]) - before < MOST
+
+
+def test_modest_responses_do_not_wait_for_other_clients(cluster):
+    server, _ = cluster.form()
+    fill(server)
+    server.put("modest", "m" * 20_000)
+    # Each pair would be disconnected only after two seconds, and the next would take its place.
+    calls = [GrpcCall(server, "kv/range", prefix("k/")) for _ in range(CLIENTS)]
+    assert server.get("modest") == "m" * 20_000
+    assert calls[0].read() == KEYS, "it was served before the first of them lost its memory"
+    for call in calls:
+        call.close()
+
+
+def test_a_stalled_watch_is_not_disconnected_for_the_memory_of_ranges(cluster):
+    server, _ = cluster.form()
+    fill(server)
+    with closing(GrpcCall(server, "watch", {"create_request": {"key": encode("long")}})) as paused:
+        server.put("long", VALUE * 1000)
+        calls = [GrpcCall(server, "kv/range", prefix("k/")) for _ in range(4)]
+        # The last gets its turn once an earlier one is disconnected.
+        assert calls[-1].read() == KEYS
+        assert paused.read() == 1000
+        for call in calls:
+            call.close()

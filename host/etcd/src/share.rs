@@ -108,14 +108,14 @@ impl Share {
         let Some(mut state) = self.state() else { return data.into() };
         let reservation = std::mem::take(&mut state.reservation);
         if has_more {
-            state.reservation = state.peer.sending(reservation);
+            state.reservation = state.peer.sending(state.lane, reservation);
             return data.into();
         }
         (state.size, state.wanted) = Default::default();
         if data.len() <= Lane::EXEMPT_BYTES {
             return data.into();
         }
-        state.peer.sending(reservation).attach(data)
+        state.peer.sending(state.lane, reservation).attach(data)
     }
 
     /// Returns the memory, because no response follows.
@@ -126,7 +126,14 @@ impl Share {
     }
 
     async fn or_wait(&self, taken: Result<()>) -> Result<()> {
-        if taken == Err(error::NO_MEMORY) { Box::pin(self.wait()).await } else { taken }
+        match taken {
+            Err(error) if error == error::NO_MEMORY => Box::pin(self.wait()).await,
+            // Only a call that has written waits here for the memory of a response.
+            Err(_) => {
+                Err(Error::exhausted("the request took effect, but its response exceeds 1 GiB"))
+            }
+            Ok(()) => Ok(()),
+        }
     }
 
     fn state(&self) -> Option<MutexGuard<'_, State>> {
@@ -144,9 +151,7 @@ impl State {
     /// A watch has no limit, since it could never get past a longer revision.
     fn checked(&self, bytes: usize) -> Result<usize> {
         if self.lane == Lane::Responses && bytes > MAX_RESPONSE_BYTES {
-            return Err(Error::exhausted(
-                "the request took effect, but its response exceeds 1 GiB",
-            ));
+            return Err(Error::exhausted("the response exceeds 1 GiB; nothing happened"));
         }
         Ok(bytes)
     }

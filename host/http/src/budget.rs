@@ -124,6 +124,11 @@ impl Reservation {
         self.permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
     }
 
+    /// Whether it counts against a connection's part of a shared budget.
+    pub(crate) const fn is_within_part(&self) -> bool {
+        self.part.is_some()
+    }
+
     /// Returns the excess over `bytes` to the budget.
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
         for permit in self.permit.iter_mut().chain(&mut self.part) {

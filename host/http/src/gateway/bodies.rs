@@ -8,6 +8,7 @@ use axum::body::{Body, Bytes, HttpBody as _, to_bytes};
 use axum::http::{Response, StatusCode};
 use axum::response::IntoResponse as _;
 use hyper::body::{Frame, Incoming};
+use tokio::select;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::settings::Limits;
@@ -25,9 +26,47 @@ pub struct Bodies {
 /// What one connection may hold, if its protocol has several requests at a time.
 pub struct Parts {
     requests: Budget,
-    responses: Budget,
-    streams: Budget,
-    pub holdings: Arc<Holdings>,
+    responses: Output,
+    streams: Output,
+}
+
+/// A connection's memory in one [`Lane`].
+struct Output {
+    /// Its part of the shared budget.
+    part: Budget,
+    /// Memory of its own, so that modest output never waits for other clients.
+    own: Budget,
+    /// What it holds of the shared budget.
+    holdings: Arc<Holdings>,
+}
+
+impl Output {
+    fn new(shared: &Budget) -> Self {
+        let own = Budget::new(2 * OWN_BYTES, SHORT_BYTES).part();
+        Self { part: shared.part(), own, holdings: Arc::default() }
+    }
+}
+
+impl Parts {
+    pub const fn holdings(&self, lane: Lane) -> &Arc<Holdings> {
+        &self.output(lane).holdings
+    }
+
+    /// Marks a reservation's output as ready. From now on, the client must read it if others wait.
+    pub fn sending(&self, lane: Lane, reservation: Reservation) -> Reservation {
+        if reservation.is_within_part() {
+            self.holdings(lane).add(reservation)
+        } else {
+            reservation
+        }
+    }
+
+    const fn output(&self, lane: Lane) -> &Output {
+        match lane {
+            Lane::Responses => &self.responses,
+            Lane::Streams => &self.streams,
+        }
+    }
 }
 
 /// The budget that a protocol's output counts against.
@@ -52,8 +91,8 @@ impl Bodies {
     }
 
     pub fn parts(&self) -> Parts {
-        let (requests, responses) = (self.requests.part(), self.responses.part());
-        Parts { requests, responses, streams: self.streams.part(), holdings: Arc::default() }
+        let (responses, streams) = (Output::new(&self.responses), Output::new(&self.streams));
+        Parts { requests: self.requests.part(), responses, streams }
     }
 
     /// Reads a request body of at most `limit` bytes. Keep the reservation until it is processed.
@@ -149,24 +188,52 @@ impl Bodies {
         if self.responses.is_exempt(bytes) {
             return Some(Reservation::default());
         }
-        Some(parts.holdings.add(self.claim(Lane::Responses, bytes, parts).await?))
+        Some(parts.sending(Lane::Responses, self.claim(Lane::Responses, bytes, parts).await?))
     }
 
     /// Like `reserve`, but the client need not make progress yet.
     pub async fn claim(&self, lane: Lane, bytes: usize, parts: &Parts) -> Option<Reservation> {
-        let (budget, part) = self.budgets(lane, parts);
-        let reserved = budget.reserve_within(part, bytes);
+        let Output { part, own, .. } = parts.output(lane);
+        let reserved = async {
+            select! {
+                biased;
+                own = own.reserve(bytes), if bytes <= OWN_BYTES => own,
+                shared = self.budget(lane).reserve_within(part, bytes) => shared,
+            }
+        };
         match lane {
             Lane::Responses => timeout(self.limits.queue, reserved).await.ok(),
             Lane::Streams => Some(reserved.await),
         }
     }
 
-    /// The budget of a lane, and a connection's part of it.
-    pub const fn budgets<'a>(&'a self, lane: Lane, parts: &'a Parts) -> (&'a Budget, &'a Budget) {
+    /// Raises a claim to `bytes` without waiting. If that fails, the claim is emptied.
+    pub fn try_claim(
+        &self,
+        lane: Lane,
+        claim: &mut Reservation,
+        bytes: usize,
+        parts: &Parts,
+    ) -> bool {
+        let Output { part, own, .. } = parts.output(lane);
+        if (claim.bytes().max(SHORT_BYTES) + 1..=OWN_BYTES).contains(&bytes) {
+            *claim = Reservation::default();
+            *claim = own.try_resize(Reservation::default(), bytes).unwrap_or_default();
+        }
+        self.budget(lane).try_raise(part, claim, bytes)
+    }
+
+    /// Whether somebody waits for the memory that this connection holds in a lane. A stream would
+    /// wait for ever, so those of the connection itself count too.
+    pub fn is_wanted(&self, lane: Lane, parts: &Parts) -> bool {
+        self.budget(lane).is_contended()
+            || lane == Lane::Streams && parts.streams.part.is_contended()
+    }
+
+    const fn budget(&self, lane: Lane) -> &Budget {
         match lane {
-            Lane::Responses => (&self.responses, &parts.responses),
-            Lane::Streams => (&self.streams, &parts.streams),
+            Lane::Responses => &self.responses,
+            Lane::Streams => &self.streams,
         }
     }
 
@@ -223,3 +290,5 @@ fn full() -> Problem {
 /// The long bodies of one connection that may wait for memory. Each uses up its stream's window, and
 /// together they must not use up that of the connection.
 const MAX_WAITING_BODIES: usize = 2000;
+/// The memory that a connection has for itself in each lane.
+const OWN_BYTES: usize = 128 << 10;

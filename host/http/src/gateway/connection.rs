@@ -18,6 +18,7 @@ use tokio::net::TcpStream;
 use tokio::select;
 use tokio::time::timeout;
 
+use super::bodies::Lane;
 use super::client_certificate::{Certified, ClientCertificate};
 use super::frontend::Frontend;
 use super::protocol::Peer;
@@ -62,7 +63,9 @@ async fn exchange(
     let mut stream = WriteTimeout::new(stream, Arc::clone(frontend));
     if let Some(protocol) = frontend.protocol.clone() {
         let peer = Peer::new(Arc::clone(frontend), Arc::clone(slot), certified.is_some());
-        stream.report_to(Arc::clone(&peer.parts.holdings));
+        for lane in [Lane::Responses, Lane::Streams] {
+            stream.report_to(Arc::clone(peer.parts.holdings(lane)));
+        }
         return select! {
             () = protocol.serve(Box::new(stream), Arc::clone(&peer)) => {}
             () = peer.starves_others() => debug!("closing a connection that does not read its responses"),

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use axum::body::Bytes;
 use axum::http::{Request, StatusCode};
 use hyper::body::Incoming;
+use tokio::select;
 
 use super::access::Grant;
 use super::bodies::{Lane, Parts};
@@ -52,9 +53,17 @@ impl Peer {
     /// Waits until the client stalls on memory that another needs. HTTP/2's flow control lets it do
     /// that without ever blocking a write.
     pub(super) async fn starves_others(&self) {
+        select! {
+            biased;
+            () = self.starves_lane(Lane::Responses) => {}
+            () = self.starves_lane(Lane::Streams) => {}
+        }
+    }
+
+    async fn starves_lane(&self, lane: Lane) {
         loop {
-            self.parts.holdings.stalled(self.frontend.limits.stall).await;
-            if self.frontend.is_short_of_memory() {
+            self.parts.holdings(lane).stalled(self.frontend.limits.stall).await;
+            if self.frontend.bodies.is_wanted(lane, &self.parts) {
                 return;
             }
         }
@@ -128,15 +137,14 @@ impl Peer {
     /// Raises a claim to `bytes` without waiting. If that fails, the claim is emptied.
     #[doc(hidden)] // For coracle-etcd.
     pub fn try_claim(&self, lane: Lane, claim: &mut Reservation, bytes: usize) -> bool {
-        let (budget, part) = self.frontend.bodies.budgets(lane, &self.parts);
-        budget.try_raise(part, claim, bytes)
+        self.frontend.bodies.try_claim(lane, claim, bytes, &self.parts)
     }
 
     /// Marks a claim's response as ready. From now on, the client must read it if others wait.
     #[must_use]
     #[doc(hidden)] // For coracle-etcd.
-    pub fn sending(&self, claim: Reservation) -> Reservation {
-        self.parts.holdings.add(claim)
+    pub fn sending(&self, lane: Lane, claim: Reservation) -> Reservation {
+        self.parts.sending(lane, claim)
     }
 
     /// Waits until shutdown begins.

@@ -23,7 +23,7 @@ pub struct WriteTimeout {
     stream: Box<dyn Stream>,
     frontend: Arc<Frontend>,
     stall: Option<Stall>,
-    holdings: Option<Arc<Holdings>>,
+    holdings: Vec<Arc<Holdings>>,
 }
 
 /// A write that was blocked, and has made little progress since.
@@ -36,12 +36,12 @@ struct Stall {
 
 impl WriteTimeout {
     pub fn new(stream: Box<dyn Stream>, frontend: Arc<Frontend>) -> Self {
-        Self { stream, frontend, stall: None, holdings: None }
+        Self { stream, frontend, stall: None, holdings: Vec::new() }
     }
 
     /// Reports all written bytes as progress.
     pub fn report_to(&mut self, holdings: Arc<Holdings>) {
-        self.holdings = Some(holdings);
+        self.holdings.push(holdings);
     }
 
     /// Checks the outcome of an attempt to write `bytes`.
