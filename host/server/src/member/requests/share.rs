@@ -90,7 +90,8 @@ impl Used {
     fn limit(self, total: usize, servers: usize) -> usize {
         let fair = total / servers;
         // The others may be taking free sessions at the same moment.
-        let step = total.saturating_sub(self.own + self.others) / servers;
+        let free = total.saturating_sub(self.own + self.others);
+        let step = (free / servers).max(free.min(1));
         // A sixteenth stays free for a member that gets busy. As that one grows, this one shrinks.
         let target = fair.max(total.saturating_sub(self.others) * 15 / 16);
         // One session is for ordered and long commands, and one for the rest.
