@@ -239,7 +239,9 @@ impl LocalClient {
     /// # Errors
     /// If the cluster refuses or does not answer.
     pub async fn lease(&self, span: Duration) -> Result<LeaseId, CommandError> {
-        let Committed { epoch, entry, response } = self.command(direct::encode_lease(span)).await?;
+        let command = direct::encode_lease(span);
+        let granted = self.submit(command.len(), Submission::new(command).without_copies());
+        let Committed { epoch, entry, response } = granted.await?;
         Ok(lease_id(direct::applied(entry, response)?.version(), epoch))
     }
 

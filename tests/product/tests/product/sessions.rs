@@ -87,7 +87,7 @@ fn members_that_get_busy_together_share_half_of_the_sessions() {
         let outcome = Sim::run(seed, Trace::Off, |sim| {
             slow_trio(sim, 240);
             let before = open_sessions(sim);
-            // After a second, one that was ahead yields sessions, which then stay in the table.
+            // Later, one that was ahead yields sessions, which then stay in the table.
             let finished = load_of(sim, &[1, 2, 3], SECOND * 9 / 10, 16, || {
                 let opened = status(sim, 1).limits.sessions.used - before;
                 assert!((100..=120).contains(&opened), "{opened} sessions");
@@ -143,7 +143,7 @@ fn other_clients_keep_their_sessions_beside_long_values() {
         let (mut client, change) = (sim.client(&[1]), Change::new().set("other", "client"));
         client.change(&change).unwrap();
         // Each restart leaves a member's sessions behind.
-        for _restart in 0..5 {
+        for _restart in 0..12 {
             load_of(sim, &[2], SECOND, 2000, || {});
             sim.kill(2);
             sim.start(2);

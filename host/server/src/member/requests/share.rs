@@ -3,6 +3,8 @@
 //! Each takes a session, and all members together use at most half of the table. They need not
 //! talk about it: each sees in its own copy of the table which sessions were used lately.
 
+use std::collections::BTreeSet;
+
 use coracle::{ClientId, Index, OpenSession, StateMachine, TableLimits, Ticks};
 
 use crate::platform::HostNode;
@@ -67,7 +69,9 @@ impl Share {
         is_own: impl Fn(ClientId) -> bool,
     ) {
         let is_used = |it: &OpenSession| it.client.is_members() && it.used > self.horizon;
-        let own = node.sessions().filter(|it| is_used(it) && is_own(it.client)).count();
+        // A late duplicate of a request can open a second session, which its client never uses.
+        let own = node.sessions().filter(|it| is_used(it) && is_own(it.client));
+        let own = own.map(|session| session.client).collect::<BTreeSet<_>>().len();
         let soon = node.sessions_after_log();
         let others = soon.iter().filter(|it| is_used(it) && !is_own(it.client)).count();
         let members = &node.raft().configuration().members;
@@ -90,10 +94,11 @@ impl Used {
     fn limit(self, total: usize, servers: usize) -> usize {
         let fair = total / servers;
         // The others may be taking free sessions at the same moment.
-        let free = total.saturating_sub(self.own + self.others);
-        let step = (free / servers).max(free.min(1));
-        // A sixteenth stays free for a member that gets busy. As that one grows, this one shrinks.
-        let target = fair.max(total.saturating_sub(self.others) * 15 / 16);
+        let step = total.saturating_sub(self.own + self.others) / servers;
+        // A sixteenth stays free for a member that gets busy, and enough for it to take a step. As
+        // that one grows, this one shrinks.
+        let available = total.saturating_sub(self.others);
+        let target = fair.max(available.saturating_sub((available / 16).max(servers)));
         // One session is for ordered and long commands, and one for the rest.
         target.min(self.own + step).max(FLOOR.min(fair)).max(2)
     }
