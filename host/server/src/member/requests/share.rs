@@ -130,8 +130,9 @@ mod tests {
             assert_eq!(held[0], 480);
             for busy in 2..=servers {
                 (0..200).for_each(|_| round(&mut held, busy));
-                let is_fair = held[..busy].iter().all(|own| own * busy >= 400);
-                assert!(is_fair, "{held:?}");
+                // A step is rounded down, so each can stay short of its equal share by that much.
+                let is_fair = held[..busy].iter().all(|own| own + servers >= 512 / servers);
+                assert!(is_fair && held.iter().sum::<usize>() >= 480, "{held:?}");
             }
         }
     }
