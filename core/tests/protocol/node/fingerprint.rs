@@ -13,6 +13,7 @@ use crate::support::harness::{
     handover_vote, heartbeat, matched, member, mismatch, pre_granted_in, pre_vote, refused,
     timeout_now, vote, voters,
 };
+#[cfg(feature = "alloc")]
 use crate::support::scripted::Scripted;
 
 /// Reports, randomness, round-trip estimates, times that may have passed, and numbers that matter
@@ -125,6 +126,7 @@ fn a_single_thing_that_a_node_remembers_makes_another_fingerprint() {
     });
 }
 
+#[cfg(feature = "alloc")]
 #[test]
 fn what_a_host_reports_makes_another_fingerprint() {
     let reports: [fn(&mut Scripted); 6] = [
