@@ -1,7 +1,7 @@
 //! Model checkers treat nodes with equal fingerprints as one. So the fingerprint must cover all of
 //! a node's state, except the fields listed here.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::fmt::Debug;
 
 use coracle::message::{Hello, HelloReply, Message, ReadRequest, Standing};
@@ -144,7 +144,7 @@ fn what_a_host_reports_makes_another_fingerprint() {
         leader.node.raft().fingerprint()
     });
     assert_eq!(prints[0], prints[5]);
-    assert_eq!(HashSet::from(prints).len(), 5);
+    assert_eq!(std::collections::HashSet::from(prints).len(), 5);
 }
 
 /// Two clones with almost the same history.
