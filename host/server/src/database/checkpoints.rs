@@ -25,6 +25,9 @@ pub struct Checkpoints {
     failures: u32,
     is_sending: bool,
     is_due: bool,
+    /// Whether an export has failed since the last snapshot. The member counts as full until it stores
+    /// another, so a checkpoint follows.
+    has_export_failed: bool,
     now: Ticks,
 }
 
@@ -41,7 +44,8 @@ impl Checkpoints {
         (self.now, self.is_sending) = (now, is_sending);
         // A sync writes every changed page, so it comes early only if the log needs the space.
         let parts = if is_log_long { 1 } else { 4 };
-        self.is_due = bytes - self.stored_totals.0 >= MAX_BYTES.min(log.bytes() as u64 / parts)
+        self.is_due = self.has_export_failed
+            || bytes - self.stored_totals.0 >= MAX_BYTES.min(log.bytes() as u64 / parts)
             || transactions - self.stored_totals.1 >= MAX_TRANSACTIONS
             || applied.since(self.covered) >= MAX_ENTRIES.min(log.slots() as u64 / parts);
         if is_advancing {
@@ -82,9 +86,12 @@ impl Checkpoints {
                 }
                 self.on_found(covered, self.is_exporting);
                 (self.stored_totals, self.export_used_at) = (self.saved_totals, self.now);
-                self.is_due = false;
+                (self.is_due, self.has_export_failed) = (false, false);
             }
-            None if self.is_exporting => self.postpone_export(),
+            None if self.is_exporting => {
+                self.has_export_failed = true;
+                self.postpone_export();
+            }
             None => {}
         }
     }
@@ -95,7 +102,7 @@ impl Checkpoints {
     }
 }
 
-/// A start reads at most about this much from the log and from the bookmarks.
+/// These bound what one run adds to the log and the bookmarks that the next start must read.
 const MAX_BYTES: u64 = 16 << 20;
 const MAX_TRANSACTIONS: u64 = 10_000;
 const MAX_ENTRIES: u64 = 100_000;

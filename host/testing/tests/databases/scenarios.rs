@@ -138,6 +138,25 @@ fn every_voter_tries_an_export_and_a_failure_is_not_taken_for_a_full_disk() {
 }
 
 #[test]
+fn a_former_leader_notices_the_space_that_its_export_has_lacked() {
+    Site::play(|site| {
+        site.form(&[SERVER; 3]);
+        site.check(1);
+        site.sim.crash(3);
+        site.write(300);
+        site.sim.sleep(5 * SECOND);
+        site.sim.limit_disk(1, Some(0));
+        site.sim.start(3);
+        site.sim.until("it has imported", || site.imports() == 1);
+        let full_for = || site.status(1).health.unwrap().full_for.0;
+        assert!(full_for() > 0);
+        site.sim.limit_disk(1, None);
+        site.sim.sleep(10 * SECOND);
+        assert_eq!(full_for(), 0);
+    });
+}
+
+#[test]
 fn a_dead_recruit_does_not_keep_another_from_its_vote_under_load() {
     Site::play(|mut site| {
         site.keep_log = KEPT;
