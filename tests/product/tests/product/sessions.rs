@@ -184,3 +184,33 @@ fn leases_work_while_writes_wait_for_a_second_copy() {
         drop(waiting);
     });
 }
+
+#[test]
+fn a_write_keeps_its_turn_among_many_grants_of_leases() {
+    Sim::test(|sim| {
+        slow_trio(sim, 32);
+        let (member, granted) = (sim.handle(1).unwrap(), Arc::new(AtomicU64::new(0)));
+        let (sender, outcome) = std::sync::mpsc::channel();
+        let mut started = 0;
+        for step in 0..400 {
+            while started < granted.load(Ordering::Relaxed) + 40 {
+                let grant = Submission::new(direct::encode_lease(60 * SECOND)).without_copies();
+                let granted = Arc::clone(&granted);
+                member.submit(grant).then(move |_| {
+                    granted.fetch_add(1, Ordering::Relaxed);
+                });
+                started += 1;
+            }
+            if step == 100 {
+                let write = direct::encode_change(&Change::new().set("key", "value"), None);
+                let sender = sender.clone();
+                member.submit(Submission::new(write.unwrap())).then(move |it| {
+                    let _ended = sender.send(matches!(it, Ok(Submitted::Applied { .. })));
+                });
+            }
+            sim.serve_handles(1);
+            sim.sleep(SECOND / 200);
+        }
+        assert_eq!(outcome.try_recv(), Ok(true));
+    });
+}

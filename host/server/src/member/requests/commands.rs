@@ -173,7 +173,7 @@ impl Commands {
 
     #[inline(never)]
     pub fn deadline(&self) -> Option<Ticks> {
-        if QUEUES.into_iter().any(|queue| self.may_start(queue)) {
+        if self.next_queue().is_some() {
             return Some(self.now);
         }
         let unblocked = self.running.iter().filter(|running| !running.is_blocked);
@@ -224,16 +224,21 @@ impl Commands {
         {
             self.count_sessions(node);
         }
-        for queue in QUEUES {
-            while self.may_start(queue) {
-                // A command in a session that has ended would fail with an unknown outcome.
-                while self.idle.pop_if(|client| is_stale(client)).is_some() {}
-                if let Some((submission, caller)) = self.queues[queue as usize].pop_front() {
-                    self.start(queue, submission, caller);
-                }
+        while let Some(queue) = self.next_queue() {
+            // A command in a session that has ended would fail with an unknown outcome.
+            while self.idle.pop_if(|client| is_stale(client)).is_some() {}
+            if let Some((submission, caller)) = self.queues[queue as usize].pop_front() {
+                self.start(queue, submission, caller);
             }
         }
         self.poll_running(started, send);
+    }
+
+    /// The queue whose command has waited longest, of those that may start one. With a fixed order,
+    /// a busy queue would take every session that becomes free.
+    fn next_queue(&self) -> Option<Queue> {
+        let since = |queue: &Queue| self.queues[*queue as usize].front().map(|(_, it)| it.since);
+        QUEUES.into_iter().filter(|queue| self.may_start(*queue)).min_by_key(since)
     }
 
     /// Whether this queue has a command, and there is room for it.
