@@ -61,7 +61,7 @@ const LONG: &[(&str, &str)] = &[
     ("tests/measure core --rounds 1 --write", BY_HAND),
     ("tests/measure database crashes", BY_HAND),
     ("tests/measure database large", BY_HAND),
-    ("tests/measure database worker", BY_HAND),
+    ("tests/measure database worker 3", BY_HAND),
     ("tests/measure database writes", BY_HAND),
     ("tests/measure durable --write", BY_HAND),
     ("tests/measure firmware", BY_HAND),
