@@ -241,6 +241,10 @@ impl ChunkProgress {
                 #[cfg(feature = "alloc")]
                 let lost = lost.saturating_add((self.next - upto).saturating_sub(CHUNK_WINDOW));
                 self.congestion.on_lost(lost);
+            } else if acknowledged > 0 {
+                // The probe has arrived, but earlier chunks have not. A follower that always answers
+                // late, such as one that sleeps, shows a loss only in this way.
+                self.congestion.on_lost(0);
             }
             #[cfg(feature = "alloc")]
             self.narrow();
@@ -303,6 +307,27 @@ const REORDERED: u32 = 3;
 #[cfg(all(test, feature = "alloc"))]
 mod tests {
     use super::*;
+
+    /// Sends a window of 11 chunks and then a probe. Returns the window after a reply that lacks
+    /// the last few chunks.
+    fn window_after_a_late_reply(lacking: u32) -> u16 {
+        let name = SnapshotName { length: 100_000, ..SnapshotName::default() };
+        let mut chunks = ChunkProgress::new(name, 1000, Ticks(0)).unwrap();
+        chunks.on_sent(0, Ticks(0));
+        chunks.on_reply(1, 1, 0, 1, 64);
+        while let Some(chunk) = chunks.due() {
+            chunks.on_sent(chunk, Ticks(0));
+        }
+        chunks.on_timeout(12);
+        chunks.on_sent(1, Ticks(0));
+        chunks.on_reply(13, 12 - lacking, 0, 13, 64);
+        chunks.congestion.size()
+    }
+
+    #[test]
+    fn a_loss_that_shows_only_after_a_timeout_halves_the_window() {
+        assert_eq!([0, 5].map(window_after_a_late_reply), [22, 8]);
+    }
 
     #[test]
     fn a_follower_is_busy_from_a_probe_that_it_drops_until_it_takes_a_chunk() {
