@@ -113,10 +113,11 @@ pub fn after_a_silence_one_chunk_is_tried_at_a_time() {
     bench.raft.tick(HEARTBEAT);
     let probe = chunks(&mut bench);
     assert_eq!(probe.iter().map(|(_, chunk)| *chunk).collect::<heapless::Vec<_, 8>>(), [1]);
-    // Once one arrives, the chunks sent before it are resent.
+    // Once one arrives, the chunks sent before it are resent, with half the window.
     answer(&mut bench, probe[0].0, 2, 0);
-    let again = numbers(&mut bench);
-    assert_eq!(again[..7], [2, 3, 4, 5, 6, 7, 8]);
+    assert_eq!(numbers(&mut bench), [2, 3, 4, 5, 6, 7]);
+    answer(&mut bench, probe[0].0 + 6, 8, 0);
+    assert_eq!(numbers(&mut bench)[..2], [8, 9]);
 }
 
 /// Likewise if everything sent was acknowledged: a new chunk is not sent twice.
