@@ -221,6 +221,7 @@ impl<M: ThreadMachine> Member<M> {
         self.node_clock = NodeClock::Stopped;
         maintenance.contradiction = maintenance::contradiction::Contradiction::open(node)?;
         maintenance.founder.open(node, roster, settings)?;
+        maintenance.joining.open(node, settings)?;
         maintenance.promise = maintenance::promise::Promise::keep(node, settings.timing)?;
         Ok(())
     }

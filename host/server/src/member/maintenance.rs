@@ -141,6 +141,7 @@ impl<M: ThreadMachine> Member<M> {
         maintenance.fitting.update(node, contacts, now);
         maintenance.long_log.update(node, contacts, now);
         maintenance.witnesses.update(node, contacts, now);
+        maintenance.joining.update_record(node);
         maintenance.promise.update(node, now);
         maintenance.contradiction.update(node, now);
         maintenance.commit_index.update(node, now);
@@ -174,7 +175,8 @@ impl<M: ThreadMachine> Member<M> {
             self.view = View::of(&self.node);
             self.watchers.iter_mut().for_each(|watcher| watcher(&self.view));
         }
-        self.maintenance_due = if self.update_guards() { now } else { self.contacts.deadline() };
+        let is_due = self.update_guards() || self.is_starting();
+        self.maintenance_due = if is_due { now } else { self.contacts.deadline() };
         self.send_inquiries(out);
         let due = [
             self.logger.deadline(),
@@ -212,6 +214,10 @@ impl<M: ThreadMachine> Member<M> {
                     own.inspect(|own| {
                         maintenance.other_cluster.on_displaced(node, listing, *own, now);
                     });
+                }
+                Membership::Removed if maintenance.joining.is_unanswered(node) => {
+                    let listen = self.roster.listen;
+                    maintenance.joining.start(&self.settings, listen, node, &self.inquiries);
                 }
                 Membership::Removed => {
                     warn!(

@@ -90,6 +90,33 @@ fn a_node_that_has_joined_ends_also_when_it_has_applied_its_removal() {
     });
 }
 
+#[test]
+fn a_node_that_restarts_after_its_addition_was_lost_asks_again() {
+    for waited in [Duration::ZERO, Duration::from_millis(50)] {
+        Sim::test(move |sim| {
+            trio(sim);
+            let leader = until_leader(sim);
+            sim.partition(Partition::Split(1 << (leader - 1) | 1 << 3));
+            join(sim, leader, true);
+            sim.until("it has heard the leader", || sim.status(4).unwrap().role != RoleName::Blank);
+            sim.sleep(waited);
+            sim.crash(4);
+            sim.sleep(FAREWELL);
+            sim.heal();
+            sim.sleep(FAREWELL);
+            assert_eq!(sim.members_at(until_leader(sim)).len(), 3);
+            sim.start(4);
+            until_voters(sim, &[1, 2, 3, 4]);
+
+            sim.kill(4);
+            remove(sim, 4);
+            sim.sleep(FAREWELL);
+            sim.start(4);
+            until_removed(sim, 4);
+        });
+    }
+}
+
 /// Adds node 4 as `coracle member add` does.
 fn add(sim: &Sim, through: u32) -> Result<Index, Failure> {
     let status = sim.client(&[4]).session().status(0).unwrap();

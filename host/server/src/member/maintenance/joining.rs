@@ -1,4 +1,7 @@
 //! Asks a running cluster to add this member.
+//!
+//! A leader may contact the member, and then lose the addition. After a restart that looks like a
+//! removal, so the directory records the request until it is granted.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -19,6 +22,7 @@ use crate::member::guards::vetting::check_cluster;
 use crate::platform::HostNode;
 use crate::report::{MemberList, check_knows_witnesses};
 use crate::settings::{self, Settings};
+use crate::storage::{Note, first_line};
 
 /// A blank member's request to join. It first surveys the cluster, and takes no part in the protocol until
 /// then, because it may have been given the id of another member.
@@ -30,6 +34,8 @@ pub struct Joining {
     forgets_alone: bool,
     /// The incarnation whose request was granted.
     admitted: Option<MemberId>,
+    /// The incarnation whose request is recorded in the directory.
+    recorded: Option<MemberId>,
     survey: Task<io::Result<Survey>>,
     request: Task<Result<(), ChangeError>>,
 }
@@ -50,35 +56,86 @@ impl Joining {
         node: &HostNode<M>,
         inquiries: &Inquiries,
     ) -> Self {
-        let raft = node.raft();
-        let (survey, request) = (Task::NONE, Task::NONE);
-        let idle = Self {
+        let mut joining = Self {
             names: String::new(),
             is_voter: false,
             forgets_alone: false,
             admitted: None,
-            survey,
-            request,
+            recorded: None,
+            survey: Task::NONE,
+            request: Task::NONE,
         };
+        if node.raft().role() == RoleName::Blank {
+            joining.start(settings, listen, node, inquiries);
+        }
+        joining
+    }
+
+    /// Starts the survey, if the member was told to join.
+    pub fn start<M: StateMachine>(
+        &mut self,
+        settings: &Settings,
+        listen: SocketAddr,
+        node: &HostNode<M>,
+        inquiries: &Inquiries,
+    ) {
+        let raft = node.raft();
         match &settings.joining {
-            _ if raft.role() != RoleName::Blank => idle,
-            settings::Joining::Forms => idle,
-            settings::Joining::Waits => {
-                info!("Node {} waits to be added", raft.member().id);
-                idle
-            }
+            settings::Joining::Forms => {}
+            settings::Joining::Waits => info!("Node {} waits to be added", raft.member().id),
             settings::Joining::Asks { members, is_voter } => {
-                let survey = take_survey(
+                self.survey = Task::new(take_survey(
                     inquiries.clone(),
                     members.clone(),
                     listen,
                     raft.is_witness(),
                     settings.name().cloned(),
-                );
-                let (names, survey) = (members.clone(), Task::new(survey));
-                Self { names, is_voter: *is_voter, survey, ..idle }
+                ));
+                (self.names, self.is_voter) = (members.clone(), *is_voter);
             }
         }
+    }
+
+    /// Records the request of a node that has not run yet, or reads that of its last run.
+    ///
+    /// # Errors
+    /// When the record cannot be read.
+    pub fn open<M: StateMachine>(
+        &mut self,
+        node: &mut HostNode<M>,
+        settings: &Settings,
+    ) -> io::Result<()> {
+        let member = node.raft().member();
+        let Some(notes) = node.storage_mut().notes().filter(|_| settings.joined().is_some()) else {
+            return Ok(());
+        };
+        let line = first_line(member.incarnation);
+        let is_recorded = if self.is_surveying() {
+            notes.write_now(NOTE, Some(&line))
+        } else {
+            let text = notes.read(NOTE).map_err(|error| {
+                let path = notes.path(NOTE);
+                io::Error::other(format!("not started: {path} cannot be read: {error}"))
+            })?;
+            text == Some(line)
+        };
+        self.recorded = is_recorded.then_some(member);
+        Ok(())
+    }
+
+    /// Deletes the record once the request has been granted.
+    pub fn update_record<M: StateMachine>(&mut self, node: &mut HostNode<M>) {
+        let is_over = |member: &mut MemberId| self.admitted == Some(*member) || is_added(node);
+        if self.recorded.take_if(is_over).is_some()
+            && let Some(notes) = node.storage_mut().notes()
+        {
+            notes.write(NOTE, None);
+        }
+    }
+
+    /// Whether this incarnation has asked to join, and has not seen that granted.
+    pub fn is_unanswered<M: StateMachine>(&self, node: &HostNode<M>) -> bool {
+        self.recorded == Some(node.raft().member())
     }
 
     pub const fn is_surveying(&self) -> bool {
@@ -298,6 +355,10 @@ async fn ask_to_join(
     }
 }
 
+const NOTE: Note = Note {
+    name: "joining",
+    unwritten: "after a restart, this node may mistake a lost request to join for its removal",
+};
 const UNREACHABLE: &str = "other machines cannot reach the address that it listens on; listen on \
     0.0.0.0, or on another address of this machine";
 const ATTEMPT: Ticks = Ticks(5_000_000);
