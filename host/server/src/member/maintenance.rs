@@ -20,10 +20,10 @@ pub mod stalled_worker;
 mod survey;
 pub mod witnesses;
 
-use std::io;
+use std::io::{self, ErrorKind};
 
 use coracle::internal::Membership;
-use coracle::{Address, StateMachine, Ticks};
+use coracle::{Address, RoleName, StateMachine, Ticks};
 use log::warn;
 
 use super::{Member, log_dropped};
@@ -148,8 +148,8 @@ impl<M: ThreadMachine> Member<M> {
         let other = maintenance.other_cluster.take_sender();
         maintenance.founder.update(node, other, &mut maintenance.moving, network, now)?;
         let is_asking = maintenance.joining.is_asking();
-        let is_outside = maintenance.joining.is_outside(node);
-        if let Some(finding) = maintenance.removal.update(node, contacts, is_outside, now) {
+        if let Some(finding) = maintenance.removal.update(node, contacts, &maintenance.joining, now)
+        {
             self.on_finding(&finding);
         }
         let Self { maintenance, node, contacts, roster, .. } = self;
@@ -209,7 +209,8 @@ impl<M: ThreadMachine> Member<M> {
             let own = maintenance.moving.toward(others.map(|(_, address)| address), network);
             let address = own.map_or(Address::EMPTY, encode);
             match node.confirm_members(&listing.list.members, &address, self.settings.waits()) {
-                Membership::Member | Membership::Waiting => {}
+                Membership::Member => maintenance.joining.on_listed(),
+                Membership::Waiting => {}
                 Membership::Displaced => {
                     own.inspect(|own| {
                         maintenance.other_cluster.on_displaced(node, listing, *own, now);
@@ -255,7 +256,17 @@ impl<M: ThreadMachine> Member<M> {
     fn update_joining(&mut self) -> io::Result<()> {
         let Maintenance { joining, moving, .. } = &mut self.maintenance;
         let network = self.environment.network();
-        joining.update(&self.node, &mut self.contacts, moving, network, &self.inquiries)
+        match joining.update(&self.node, &mut self.contacts, moving, network, &self.inquiries) {
+            // Only a start is repeated by the caller. The next check of the members asks again.
+            Err(error)
+                if error.kind() == ErrorKind::TimedOut
+                    && self.node.raft().role() != RoleName::Blank =>
+            {
+                warn!("{error}; still trying");
+                Ok(())
+            }
+            outcome => outcome,
+        }
     }
 
     fn send_inquiries(&mut self, out: &mut dyn Outbox) {

@@ -90,31 +90,55 @@ fn a_node_that_has_joined_ends_also_when_it_has_applied_its_removal() {
     });
 }
 
+/// Lets node 4 ask a leader that is cut off from the others, and crashes it once it has heard that
+/// leader.
+fn crash_while_joining(sim: &Sim) {
+    trio(sim);
+    let leader = until_leader(sim);
+    sim.partition(Partition::Split(1 << (leader - 1) | 1 << 3));
+    join(sim, leader, true);
+    sim.until("it has heard the leader", || sim.status(4).unwrap().role != RoleName::Blank);
+    sim.sleep(Duration::from_millis(20));
+    sim.crash(4);
+}
+
 #[test]
 fn a_node_that_restarts_after_its_addition_was_lost_asks_again() {
-    for waited in [Duration::ZERO, Duration::from_millis(50)] {
-        Sim::test(move |sim| {
-            trio(sim);
-            let leader = until_leader(sim);
-            sim.partition(Partition::Split(1 << (leader - 1) | 1 << 3));
-            join(sim, leader, true);
-            sim.until("it has heard the leader", || sim.status(4).unwrap().role != RoleName::Blank);
-            sim.sleep(waited);
-            sim.crash(4);
-            sim.sleep(FAREWELL);
-            sim.heal();
-            sim.sleep(FAREWELL);
-            assert_eq!(sim.members_at(until_leader(sim)).len(), 3);
-            sim.start(4);
-            until_voters(sim, &[1, 2, 3, 4]);
+    Sim::test(|sim| {
+        crash_while_joining(sim);
+        sim.sleep(FAREWELL);
+        sim.heal();
+        sim.sleep(FAREWELL);
+        assert_eq!(sim.members_at(until_leader(sim)).len(), 3);
+        sim.start(4);
+        until_logged(sim, 4, "Node 4 continues from its directory");
+        until_voters(sim, &[1, 2, 3, 4]);
 
-            sim.kill(4);
-            remove(sim, 4);
-            sim.sleep(FAREWELL);
-            sim.start(4);
-            until_removed(sim, 4);
-        });
-    }
+        sim.kill(4);
+        remove(sim, 4);
+        sim.sleep(FAREWELL);
+        sim.start(4);
+        until_removed(sim, 4);
+    });
+}
+
+#[test]
+fn a_recruit_that_has_missed_its_admission_and_applies_nothing_stays_removed() {
+    Sim::test(|sim| {
+        crash_while_joining(sim);
+        sim.heal();
+        sim.sleep(FAREWELL);
+        assert_eq!(sim.members_at(until_leader(sim)).len(), 4);
+        // It now needs a snapshot, and has no room for it.
+        (0..600).for_each(|_| set(sim, "key", "value"));
+        sim.limit_disk(4, Some(0));
+        sim.start(4);
+        sim.sleep(5 * FAREWELL);
+        assert_eq!(sim.status(4).unwrap().applied, Index::ZERO);
+        remove(sim, 4);
+        until_removed(sim, 4);
+        assert_eq!(sim.members_at(until_leader(sim)).len(), 3);
+    });
 }
 
 /// Adds node 4 as `coracle member add` does.

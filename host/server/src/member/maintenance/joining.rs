@@ -123,6 +123,11 @@ impl Joining {
         Ok(())
     }
 
+    /// Takes the news that a committed list names this member.
+    pub fn on_listed(&mut self) {
+        self.admitted = self.recorded.or(self.admitted);
+    }
+
     /// Deletes the record once the request has been granted.
     pub fn update_record<M: StateMachine>(&mut self, node: &mut HostNode<M>) {
         let is_over = |member: &mut MemberId| self.admitted == Some(*member) || is_added(node);
@@ -219,7 +224,7 @@ impl Joining {
         }
         match outcome {
             // A member was only refused what it has already.
-            Some(Err(why)) if raft.configuration().find(member).is_none() => {
+            Some(Err(why)) if raft.applied_configuration().find(member).is_none() => {
                 Err(failed(ErrorKind::Other, &change_error(why)))
             }
             Some(_) | None => Ok(()),

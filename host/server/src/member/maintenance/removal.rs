@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use coracle::{Epoch, Index, StateMachine, Ticks};
 use log::info;
 
-use super::joining::resolve_servers;
+use super::joining::{Joining, resolve_servers};
 use crate::inquiry::{Inquiries, Task};
 use crate::limits::MAX_NODES;
 use crate::member::contacts::Contacts;
@@ -42,18 +42,20 @@ impl Removal {
         Self { inquiries, listen, joined, waits, election_max, ask_at: None, check: Task::NONE }
     }
 
-    /// Returns the result of a check. A node that `is_outside` has not been added yet.
+    /// Returns the result of a check.
     pub fn update<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
         contacts: &Contacts,
-        is_outside: bool,
+        joining: &Joining,
         now: Ticks,
     ) -> Option<Finding> {
         let raft = node.raft();
         // A witness never learns from its leader that it was added, and a server only with the log.
-        let is_unsure = raft.leader().is_none() || self.waits && raft.is_unlisted();
-        if !is_unsure || is_outside {
+        let is_unsure = raft.leader().is_none()
+            || self.waits && raft.is_unlisted()
+            || joining.is_unanswered(node);
+        if !is_unsure || joining.is_outside(node) {
             (self.ask_at, self.check) = (None, Task::NONE);
             return None;
         }
