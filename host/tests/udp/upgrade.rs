@@ -11,7 +11,7 @@ use coracle_udp::Stopwatch;
 
 use crate::book::{Book, Until};
 use crate::kit::relayed::{NODES, Relayed};
-use crate::kit::{CORACLE, Cluster, Ended, Process, eventually, run};
+use crate::kit::{CORACLE, Cluster, Ended, Process, STEADY, eventually, run};
 
 /// Two servers and a witness. Each of them is replaced, and after that each server is gone for a while.
 fn replace_beside_a_witness(release: &str) {
@@ -138,8 +138,9 @@ fn upgrade_a_large_store(release: &str) {
 /// An earlier follower catches up from the log on its leader's disk.
 fn catch_up_from_disk(release: &str) {
     let earlier = program_of(release);
-    let mut trio =
-        Cluster::of(3).durable().no_console().with(&["--log-bytes", "1MiB", "--log", "info"]);
+    // An election makes clients repeat their long commands, until the follower misses too much.
+    let options = [&["--log-bytes", "1MiB", "--log", "info"], STEADY].concat();
+    let mut trio = Cluster::of(3).durable().no_console().with(&options);
     (0..2).for_each(|place| trio.start_as(place, CORACLE));
     trio.start_as(2, &earlier);
     rewrite(&trio, 1);

@@ -3,7 +3,6 @@
 use coracle::NodeId;
 
 use super::*;
-use crate::kit::STEADY;
 use crate::kit::relayed::relay_id;
 
 #[test]
