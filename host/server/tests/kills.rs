@@ -3,6 +3,7 @@
 //! It needs nothing of Unix, so `tests/run wine` runs it too.
 
 use std::io::{BufRead, BufReader};
+use std::net::UdpSocket;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
@@ -19,9 +20,15 @@ fn no_acknowledged_command_is_lost() {
         return serve(id.parse().unwrap());
     }
     let folder = tempfile::tempdir().unwrap();
-    let [a, b, c] = free_ports();
+    let ports @ [a, b, c] = free_ports();
     let list = format!("1=127.0.0.1:{a},2=127.0.0.1:{b},3=127.0.0.1:{c}");
-    let start = |id| Member::start(id, &list, folder.path());
+    let start = |id: u32| {
+        // Wine may close the socket of a killed process some time after its end.
+        until("the port is free", || {
+            UdpSocket::bind(("127.0.0.1", ports[id as usize - 1])).is_ok()
+        });
+        Member::start(id, &list, folder.path())
+    };
     let mut members = Vec::from([1, 2, 3].map(start));
     members.iter_mut().for_each(|member| while member.next_count() == 0 {});
     for id in [1, 2, 3] {
