@@ -249,7 +249,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         // An isolated leader must not show an entry that only it holds, or the others could never
         // elect a leader.
-        let answering = self.answering_witnesses(leader).union(there);
+        let answering =
+            self.answering_witnesses(leader).intersection(self.heard_after_gone(leader));
+        let answering = answering.union(there);
         if !self.quorums.has_quorum(answering) {
             return EntryId::default();
         }
@@ -269,6 +271,18 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let timing = &self.options.timing;
         let lately = self.now.since(Ticks(timing.election_min.0 / 2));
         leader.alive_since(lately, timing).intersection(self.witnesses)
+    }
+
+    /// The followers that were heard well after the gone servers fell silent, or all if one of those
+    /// still answers. A leader that has turned deaf stops hearing everyone at once, and must not
+    /// take that for a dead server beside a sleeping witness.
+    fn heard_after_gone(&self, leader: &Leader<N>) -> PeerSet {
+        let margin = Ticks(self.options.timing.election_min.0 / 2);
+        let peers = leader.progress.iter().enumerate();
+        let gone = peers.filter(|(peer, _)| leader.unavailable.contains(*peer));
+        let silent_since = gone.fold(Ticks(0), |latest, (_, it)| latest.max(it.heard_at));
+        let is_answering = silent_since.plus(margin) > self.now;
+        leader.heard_since(if is_answering { Ticks(0) } else { silent_since.plus(margin) })
     }
 
     /// Writes a heartbeat or a newly shown entry to a witness.
