@@ -522,6 +522,7 @@ impl<M: ThreadMachine> Member<M> {
             self.run_maintenance(out)?;
         }
         if self.end.is_some() || self.node.raft().is_removed() {
+            self.maintenance.joining.update_record(&mut self.node);
             return Ok(Some(End::Removed));
         }
         if self.worker.is_some() {

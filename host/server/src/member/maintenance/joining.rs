@@ -128,9 +128,11 @@ impl Joining {
         self.admitted = self.recorded.or(self.admitted);
     }
 
-    /// Deletes the record once the request has been granted.
+    /// Deletes the record once the request has been granted, of which a removal is proof too.
     pub fn update_record<M: StateMachine>(&mut self, node: &mut HostNode<M>) {
-        let is_over = |member: &mut MemberId| self.admitted == Some(*member) || is_added(node);
+        let is_over = |member: &mut MemberId| {
+            self.admitted == Some(*member) || is_added(node) || node.raft().is_removed()
+        };
         if self.recorded.take_if(is_over).is_some()
             && let Some(notes) = node.storage_mut().notes()
         {
