@@ -58,7 +58,7 @@ fn the_session_of_the_readme_works_and_no_node_outlives_a_killed_prompt() {
 }
 
 #[test]
-#[cfg(not(linux))]
+#[cfg_attr(linux, ignore = "Linux has every command")]
 fn a_command_that_needs_another_system_says_so_in_one_line() {
     let unix = ["init", "join", "board"].into_iter().filter(|_| cfg!(windows));
     for command in ["hold a", "holds a", "service", "bench"].into_iter().chain(unix) {
