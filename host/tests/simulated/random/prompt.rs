@@ -14,7 +14,7 @@ fn a_cluster_recovers_from_any_session_and_keeps_its_data() {
         (0..12).for_each(|_| user.type_anything());
         if random_below(2) == 0 {
             user.cluster.send("quit");
-            assert!(user.cluster.status().success());
+            assert_eq!(user.cluster.status().code(), Some(user.has_failed_check.into()));
             let sealed = Some(kind).filter(|kind| *kind == "--sealed");
             user = User::start(
                 &[&["--data-dir", folder.path()], sealed.as_slice()].concat(),
@@ -43,12 +43,13 @@ fn a_cluster_without_disks_recovers_from_any_session_once_all_nodes_restart() {
 struct User {
     cluster: Process,
     ledger: Ledger,
+    has_failed_check: bool,
 }
 
 impl User {
     fn start(options: &[&str], ledger: Ledger) -> Self {
         println!("$ coracle cluster {}", options.join(" "));
-        Self { cluster: quick_cluster(options).0, ledger }
+        Self { cluster: quick_cluster(options).0, ledger, has_failed_check: false }
     }
 
     /// Types a line, and returns what it prints on both streams.
@@ -62,6 +63,8 @@ impl User {
         assert!(eventually(|| !output.is_empty() || has_failed()), "{line} has no answer");
         let answer = output + &self.cluster.errors()[known..];
         print!("coracle> {line}\n{answer}");
+        self.has_failed_check |=
+            answer.lines().any(|it| line == "check" && it.starts_with("failed: "));
         let lost_data = WITHOUT_DISKS.iter().filter(|_| !self.ledger.may_forget);
         for text in NEVER_TRUE.iter().chain(lost_data) {
             assert!(!answer.contains(text), "a misleading answer: {answer}");
