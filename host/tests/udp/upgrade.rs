@@ -138,7 +138,7 @@ fn upgrade_a_large_store(release: &str) {
 /// An earlier follower catches up from the log on its leader's disk.
 fn catch_up_from_disk(release: &str) {
     let earlier = program_of(release);
-    // An election makes clients repeat their long commands, until the follower misses too much.
+    // With frequent elections, as on busy cores, the follower can end up needing a snapshot.
     let options = [&["--log-bytes", "1MiB", "--log", "info"], STEADY].concat();
     let mut trio = Cluster::of(3).durable().no_console().with(&options);
     (0..2).for_each(|place| trio.start_as(place, CORACLE));
