@@ -290,11 +290,15 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
 
     /// Records an authenticated datagram and its source address.
     fn record_datagram(&mut self, slot: Slot, from: A, number: u64, subkey: Subkey) {
-        let now = self.now;
+        let (now, beat) = (self.now, self.beat);
+        let is_member = self.id.is_some() && matches!(slot, Slot::Peer(_));
         if self.own_key().is_none_or(|own| own.name != subkey.key.name) {
             count(&mut self.counters.other_key);
         }
         if let Some(process) = self.process_mut(slot) {
+            if is_member {
+                process.measure_pause(now, beat);
+            }
             process.record(number, subkey, now);
         }
         match slot {

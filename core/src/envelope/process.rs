@@ -1,5 +1,7 @@
 //! Handshake and replay state of a remote process.
 
+use core::ops::RangeInclusive;
+
 use super::frame::{Salt, Subkey};
 use crate::types::Ticks;
 
@@ -19,6 +21,8 @@ pub(super) struct Process {
     pub(super) proved_at: Ticks,
     /// The time of its last datagram.
     pub(super) heard_at: Ticks,
+    /// How many of a member's latest silences in a row have looked like sleep.
+    sleeps: u8,
 }
 
 impl Process {
@@ -30,7 +34,8 @@ impl Process {
         floor: u64,
         now: Ticks,
     ) -> Self {
-        Self { salt, subkey, newest: count, seen: u64::MAX, floor, proved_at: now, heard_at: now }
+        let (proved_at, heard_at) = (now, now);
+        Self { salt, subkey, newest: count, seen: u64::MAX, floor, proved_at, heard_at, sleeps: 0 }
     }
 
     /// Its identifier in sealed datagrams: the first half of its salt.
@@ -64,6 +69,22 @@ impl Process {
             1_u64.checked_shl(u32::try_from(self.newest - count).unwrap_or(0)).unwrap_or(0);
         (self.subkey, self.heard_at) = (subkey, now);
     }
+
+    /// Measures the silence that a datagram ends. Those that arrive within one beat end none.
+    pub(super) fn measure_pause(&mut self, now: Ticks, beat: Ticks) {
+        let beats_at = |time: Ticks| time.0.checked_div(beat.0).unwrap_or(0);
+        let beats = beats_at(now).saturating_sub(beats_at(self.heard_at));
+        if beats > 0 {
+            self.sleeps = if SLEEP.contains(&beats) { self.sleeps.saturating_add(1) } else { 0 };
+        }
+    }
+
+    /// Whether it sends in bursts, as a member does whose radio sleeps.
+    pub(super) const fn is_sleeper(&self) -> bool {
+        self.sleeps >= 2
+    }
 }
 
 const WINDOW: u64 = 64;
+/// The silences that look like a radio's sleep, in beats. Followers hear each other more rarely.
+const SLEEP: RangeInclusive<u64> = 4..=40;

@@ -9,7 +9,7 @@ use super::keys::{KeyName, Scope};
 use super::process::Process;
 use super::{Envelope, PROOF_LIFETIME, Peer};
 use crate::destination::Destination;
-use crate::types::NodeId;
+use crate::types::{NodeId, Ticks};
 use crate::wire::MAX_NUMBER;
 
 /// How to send to a receiver.
@@ -24,7 +24,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
     /// did.
     ///
     /// A greeting is due if the receiver is unknown, has been silent for two beats, or has no
-    /// recent proof of life.
+    /// recent proof of life. It is repeated every beat, or after more than two for a member that sleeps.
     pub fn greet(&mut self, to: Destination<A>, space: &mut [u8; MEETING_BYTES]) -> bool {
         self.write_greeting(to, space).is_some()
     }
@@ -42,10 +42,15 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         let (now, beat) = (self.now, self.beat);
         let at = self.slot(to)?;
         let peer = self.peers.get(at)?;
-        let is_due = peer.process.is_none_or(|process| {
-            self.is_over(SILENCE, process.heard_at) || self.is_over(RENEWAL, process.proved_at)
-        });
-        if !is_due || peer.greeted.is_some_and(|greeted| now.since(greeted) < beat) {
+        let proved = peer.process.as_ref().filter(|it| !self.is_over(RENEWAL, it.proved_at));
+        let interval = match proved {
+            Some(process) if !self.is_over(SILENCE, process.heard_at) => return None,
+            // A radio that wakes up answers all greetings at once, which can crowd out its replies.
+            // But a restarted node must not wait longer for a greeting than it does for the first.
+            Some(process) if process.is_sleeper() => beat.times(SILENCE).plus(Ticks(1)),
+            Some(_) | None => beat,
+        };
+        if peer.greeted.is_some_and(|greeted| now.since(greeted) < interval) {
             return None;
         }
         let count = self.next_count(key.scope)?;

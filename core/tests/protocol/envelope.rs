@@ -147,6 +147,34 @@ fn after_a_restart_nothing_from_before_counts() {
 }
 
 #[test]
+fn a_member_that_sleeps_is_greeted_as_soon_as_any_other_but_less_often() {
+    let (often, rarely) = ([3, 4, 5], [3, 6, 9]);
+    for (pauses, expected) in [
+        (&[8, 8][..], rarely),
+        (&[4, 30], rarely),
+        (&[3, 8], often),
+        (&[8, 8, 1], often),
+        (&[41, 4], often),
+    ] {
+        let mut all = members(&[SECRET]);
+        let met = all[0].send(2, b"");
+        deliver(&mut all, met);
+        for pause in pauses {
+            tick(&mut all, *pause);
+            for _ in 0..2 {
+                let burst = all[1].send(1, b"awake").pop().unwrap();
+                all[0].receive(&burst).unwrap();
+            }
+        }
+        let greeted = (1..20).filter(|_| {
+            tick(&mut all, 1);
+            all[0].send(2, b"heartbeat").len() == 2
+        });
+        assert_eq!(greeted.take(3).collect::<Vec<_>>(), expected, "{pauses:?}");
+    }
+}
+
+#[test]
 fn a_process_that_has_ended_is_not_believed_for_long() {
     let mut all = members(&[SECRET]);
     let met = all[0].send(2, b"");
