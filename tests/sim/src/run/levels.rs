@@ -67,12 +67,7 @@ impl Run {
             return Ok(());
         }
         self.take_notes(node)?;
-        // A new incarnation carries its program's level. A single founder is never seen blank.
-        let host = &self.hosts[node];
-        let is_blank = host.peer.as_ref().is_some_and(|it| it.raft().role() == RoleName::Blank);
-        if is_blank || host.life == 1 {
-            self.say_level(node);
-        }
+        self.look_at_incarnation(node);
         let host = &self.hosts[node];
         let Some(peer) = &host.peer else { return Ok(()) };
         let moment = peer.machine().moment();
@@ -97,11 +92,6 @@ impl Run {
             index = index.next();
         }
         let members = &raft.configuration().members;
-        // A node that has not run a turn yet was never observed.
-        for host in self.hosts.iter().filter(|host| has_new && host.known > 1) {
-            let blank = host.peer.iter().filter(|peer| peer.raft().role() == RoleName::Blank);
-            blank.for_each(|peer| self.records.endings.know(peer.raft().member()));
-        }
         // A witness applies nothing, so its level does not matter.
         let servers = members.iter().filter(|member| !member.is_witness() && has_new);
         for member in servers.map(|member| member.member) {
@@ -118,6 +108,15 @@ impl Run {
         self.records.endings.has_begun |= has_new;
         self.hosts[node].looked_at = last;
         Ok(())
+    }
+
+    /// A new incarnation carries its program's level. A single founder is never seen blank.
+    pub(super) fn look_at_incarnation(&mut self, node: usize) {
+        let host = &self.hosts[node];
+        let is_blank = host.peer.as_ref().is_some_and(|it| it.raft().role() == RoleName::Blank);
+        if is_blank || host.life == 1 {
+            self.say_level(node);
+        }
     }
 
     /// Records that a node announced its level.

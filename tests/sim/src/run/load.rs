@@ -40,7 +40,9 @@ impl Run {
     /// directory may have been replaced by the incarnation that it had there.
     pub(super) fn are_members_there(&self) -> bool {
         let peers = self.hosts.iter().filter_map(|host| host.peer.as_ref());
-        let Some(newest) = peers.max_by_key(|peer| peer.raft().commit()) else { return true };
+        // After a restart, a node may know of no commit.
+        let newest = peers.max_by_key(|peer| (peer.raft().commit(), peer.raft().last()));
+        let Some(newest) = newest else { return true };
         let hard = |disk: &crate::disk::Shared| disk.0.borrow().durable().hard;
         // Nodes with the same random numbers have the same incarnations.
         let life = |(id, disk)| Some(MemberId { id, incarnation: hard(disk)?.incarnation });

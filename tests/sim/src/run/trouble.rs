@@ -329,6 +329,8 @@ impl Run {
         }
         let now = self.queue.now();
         self.hosts[node].start(&self.plan, node, &self.disks[node], &self.is_aligned, now)?;
+        // The operator may add it before its first turn.
+        self.look_at_incarnation(node);
         if let Some(places) = &mut self.places {
             places.look_up(node, now, true);
         }
