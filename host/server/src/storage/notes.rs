@@ -49,6 +49,13 @@ impl Notes {
         read_note(&self.files, note)
     }
 
+    /// Like [`read`](Self::read), for a note without which the node must not start.
+    pub fn read_at_start(&self, note: Note) -> io::Result<Option<String>> {
+        self.read(note).map_err(|error| {
+            io::Error::other(format!("not started: {} cannot be read: {error}", self.path(note)))
+        })
+    }
+
     /// Replaces or removes a note, and waits for the disk. A failure is logged, and returns false.
     pub fn write_now(&mut self, note: Note, text: Option<&str>) -> bool {
         join(self.writer.take());

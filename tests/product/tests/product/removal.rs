@@ -123,6 +123,34 @@ fn a_node_that_restarts_after_its_addition_was_lost_asks_again() {
 }
 
 #[test]
+fn a_witness_whose_addition_was_lost_asks_again_although_it_has_heard_a_leader() {
+    Sim::test(|sim| {
+        trio(sim);
+        let leader = until_leader(sim);
+        let entry = Entry::Joins { via: vec![leader], is_voter: true };
+        sim.start(sim.install(Spec { program: Program::Witness, entry, ..Spec::default() }));
+        // The first witness needs the status of every member before it asks.
+        while !sim.log(4).contains("to join their cluster") {
+            sim.sleep(Duration::from_micros(10));
+        }
+        sim.partition(Partition::Split(1 << (leader - 1) | 1 << 3));
+        until_logged(sim, 4, "joined: the cluster has node 4 as a member");
+        sim.sleep(FAREWELL);
+        assert_eq!(sim.members_at(until_leader(sim)).len(), 3);
+        sim.heal();
+        until_voters(sim, &[1, 2, 3, 4]);
+
+        // Less than an election timeout, after which it would ask for the list anyway.
+        sim.sleep(Duration::from_millis(100));
+        sim.cut(4);
+        remove(sim, 4);
+        sim.sleep(FAREWELL);
+        sim.heal();
+        until_removed(sim, 4);
+    });
+}
+
+#[test]
 fn a_recruit_that_has_missed_its_admission_and_applies_nothing_stays_removed() {
     Sim::test(|sim| {
         crash_while_joining(sim);

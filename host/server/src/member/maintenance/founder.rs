@@ -50,7 +50,6 @@ impl Founder {
         let Some(notes) = node.storage_mut().notes().filter(|_| !settings.is_witness) else {
             return Ok(());
         };
-        let path = notes.path(NOTE);
         if settings.is_first_start {
             notes.write_now(NOTE, None);
         } else if is_blank {
@@ -58,9 +57,7 @@ impl Founder {
             self.guessed = is_alone.then_some(member.incarnation);
             notes.write_now(NOTE, self.guessed.map(first_line).as_deref());
         } else {
-            let text = notes.read(NOTE).map_err(|error| {
-                io::Error::other(format!("not started: {path} cannot be read: {error}"))
-            })?;
+            let text = notes.read_at_start(NOTE)?;
             match text.as_deref().and_then(|it| it.strip_prefix(&first_line(member.incarnation))) {
                 Some("") => self.guessed = Some(member.incarnation),
                 Some(other) => return Err(second_cluster(member, other.trim())),

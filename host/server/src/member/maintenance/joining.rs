@@ -34,10 +34,14 @@ pub struct Joining {
     forgets_alone: bool,
     /// The incarnation whose request was granted.
     admitted: Option<MemberId>,
-    /// The incarnation whose request is recorded in the directory.
+    /// The incarnation whose request is open. A directory records it.
     recorded: Option<MemberId>,
     survey: Task<io::Result<Survey>>,
     request: Task<Result<(), ChangeError>>,
+    /// The servers that were asked.
+    servers: Vec<SocketAddr>,
+    /// Waits for a committed list that names a witness, which has stopped asking.
+    confirmation: Task<()>,
 }
 
 struct Survey {
@@ -64,6 +68,8 @@ impl Joining {
             recorded: None,
             survey: Task::NONE,
             request: Task::NONE,
+            servers: Vec::new(),
+            confirmation: Task::NONE,
         };
         if node.raft().role() == RoleName::Blank {
             joining.start(settings, listen, node, inquiries);
@@ -106,32 +112,29 @@ impl Joining {
         settings: &Settings,
     ) -> io::Result<()> {
         let member = node.raft().member();
+        self.recorded = self.is_surveying().then_some(member);
         let Some(notes) = node.storage_mut().notes().filter(|_| settings.joined().is_some()) else {
             return Ok(());
         };
         let line = first_line(member.incarnation);
-        let is_recorded = if self.is_surveying() {
-            notes.write_now(NOTE, Some(&line))
-        } else {
-            let text = notes.read(NOTE).map_err(|error| {
-                let path = notes.path(NOTE);
-                io::Error::other(format!("not started: {path} cannot be read: {error}"))
-            })?;
-            text == Some(line)
-        };
-        self.recorded = is_recorded.then_some(member);
+        if self.is_surveying() {
+            notes.write_now(NOTE, Some(&line));
+        } else if notes.read_at_start(NOTE)? == Some(line) {
+            self.recorded = Some(member);
+        }
         Ok(())
     }
 
     /// Takes the news that a committed list names this member.
     pub fn on_listed(&mut self) {
         self.admitted = self.recorded.or(self.admitted);
+        self.confirmation = Task::NONE;
     }
 
     /// Deletes the record once the request has been granted, of which a removal is proof too.
     pub fn update_record<M: StateMachine>(&mut self, node: &mut HostNode<M>) {
         let is_over = |member: &mut MemberId| {
-            self.admitted == Some(*member) || is_added(node) || node.raft().is_removed()
+            self.admitted == Some(*member) || is_listed(node) || node.raft().is_removed()
         };
         if self.recorded.take_if(is_over).is_some()
             && let Some(notes) = node.storage_mut().notes()
@@ -206,6 +209,7 @@ impl Joining {
             // Only a cluster that stores its state accepts a voter that it was not formed with.
             let is_new = list.members.iter().all(|it| it.member.id != id);
             self.forgets_alone = is_voter && is_new && !node.storage().is_durable();
+            (self.servers, self.confirmation) = (servers.clone(), Task::NONE);
             let inquiries = inquiries.clone();
             self.request = Task::new(async move {
                 let version = ask_to_join(&inquiries, &servers, change).await?;
@@ -215,10 +219,18 @@ impl Joining {
         }
         let outcome = self.request.poll();
         // If the answer was lost, another copy of the request could undo a later removal.
-        if self.request.is_running() && is_added(node) {
+        let is_led_witness = raft.is_witness() && raft.leader().is_some();
+        if self.request.is_running() && (is_listed(node) || is_led_witness) {
             self.request = Task::NONE;
+            if is_led_witness {
+                let servers = self.servers.clone();
+                self.confirmation = Task::new(await_listing(inquiries.clone(), servers, member));
+            }
             info!("joined: the cluster has node {id} as a member");
             self.warn_if_forgetful(id);
+        }
+        if self.confirmation.poll().is_some() {
+            self.admitted = Some(member);
         }
         if let Some(Ok(())) = outcome {
             self.admitted = Some(member);
@@ -243,13 +255,30 @@ impl Joining {
     }
 }
 
-/// Whether a committed list names this node. A witness knows no list, so a leader must do as proof.
-fn is_added<M: StateMachine>(node: &HostNode<M>) -> bool {
+/// Whether this node has applied a list that names it. A witness never does.
+fn is_listed<M: StateMachine>(node: &HostNode<M>) -> bool {
     let raft = node.raft();
-    if raft.is_witness() {
-        return raft.leader().is_some();
-    }
     raft.applied_configuration().find(raft.member()).is_some()
+}
+
+/// Returns once a committed list names this member. It asks often at first, because a member that
+/// is removed before it has seen that list joins again.
+async fn await_listing(inquiries: Inquiries, servers: Vec<SocketAddr>, member: MemberId) {
+    let mut pause = FIRST_PAUSE;
+    while committed_version(&inquiries, &servers, member).await.is_none() {
+        inquiries.sleep(pause).await;
+        pause = Ticks(pause.0 * 2).min(ATTEMPT);
+    }
+}
+
+/// The version of the cluster's list, if that is committed and names this member.
+async fn committed_version(
+    inquiries: &Inquiries,
+    servers: &[SocketAddr],
+    member: MemberId,
+) -> Option<Index> {
+    let Listed { list, .. } = inquiries.members(servers, STATUS_LIMIT).await.ok()?;
+    (list.is_committed && list.find(member).is_some()).then_some(list.version)
 }
 
 async fn take_survey(
@@ -337,12 +366,10 @@ async fn ask_to_join(
             Ok(Err(error)) => Ok(error),
             Err(why) => Err(why),
         };
-        if let (Change::Add { member, .. }, Ok(Listed { list, .. })) =
-            (change, inquiries.members(servers, STATUS_LIMIT).await)
-            && list.is_committed
-            && list.find(member).is_some()
+        if let Change::Add { member, .. } = change
+            && let Some(version) = committed_version(inquiries, servers, member).await
         {
-            return Ok(list.version);
+            return Ok(version);
         }
         let now = inquiries.now();
         if let Ok(error) = refusal
@@ -372,4 +399,5 @@ const ATTEMPT: Ticks = Ticks(5_000_000);
 const LOOKUP_LIMIT: Ticks = Ticks(2_000_000);
 const STATUS_LIMIT: Ticks = Ticks(1_000_000);
 const REFUSAL_LIMIT: Ticks = Ticks(30_000_000);
+const FIRST_PAUSE: Ticks = Ticks(1_000);
 const RETRY_INTERVAL: Ticks = Ticks(200_000);
