@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use coracle::{RoleName, Status};
+use coracle::{Condition, RoleName, Status};
 use coracle_store::Change;
 
 use super::Run;
@@ -97,7 +97,9 @@ impl Run {
 
     /// Whether a majority is healthy, but has no willing server that can get this one's log.
     fn waits_for(&self, reluctant: u32) -> bool {
-        let Some(own) = self.sim.status(reluctant) else { return false };
+        let has_majority =
+            |it: &Status| !matches!(it.condition, Condition::Hopeless | Condition::Halted);
+        let Some(own) = self.sim.status(reluctant).filter(has_majority) else { return false };
         let voters = self.sim.members_at(reluctant).into_iter();
         let voters = voters.filter(|it| it.part.is_in_new_half()).map(|it| it.member);
         let voters: Vec<_> = voters.collect();
@@ -105,10 +107,15 @@ impl Run {
         let healthy: Vec<Status> = healthy
             .filter_map(|member| self.sim.status(member.id.0).filter(|it| it.member == *member))
             .collect();
+        // A witness that is ahead votes for a server that has borrowed the entries.
+        let is_behind_witness = |server: &Status| {
+            healthy.iter().any(|it| self.is_witness(it.member.id.0) && it.last > server.last)
+        };
         let can_lead = |it: &Status| {
+            let can_stand = has_majority(it) || is_behind_witness(it);
             let id = it.member.id.0;
             let is_willing = id != reluctant && !self.is_witness(id);
-            it.role == RoleName::Leader || is_willing && it.last >= own.base
+            it.role == RoleName::Leader || is_willing && can_stand && it.last >= own.base
         };
         2 * healthy.len() > voters.len()
             && healthy.iter().any(|it| it.member == own.member)

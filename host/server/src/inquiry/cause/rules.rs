@@ -6,7 +6,8 @@ use super::Cause;
 use super::verdicts::{self, State, Stranded, Verdict, is_witness};
 
 /// The first rule that applies and finds a cause decides.
-const RULES: [(Applies, Rule); 9] = [
+const RULES: [(Applies, Rule); 10] = [
+    (Applies::WithoutLeader, only_hope_never_leads),
     (Applies::WithoutLeader, halted),
     (Applies::WithoutMembers, not_formed),
     (Applies::WithoutMembers, only_witnesses),
@@ -53,6 +54,20 @@ pub fn apply(members: &[Member], statuses: &[Status]) -> Option<Cause> {
     rules.find_map(|(_, rule)| rule(&cluster))
 }
 
+/// The other servers believe that the data is lost, but one with `--never-lead` has a longer log, by
+/// whose members it is not. That list may be uncommitted, so that we do not know it.
+fn only_hope_never_leads(cluster: &Cluster<'_>) -> Option<Cause> {
+    let stranded = cluster.stranded.as_ref()?;
+    let mut current = cluster.voting_servers().filter(|node| node.state == State::Current);
+    let is_only_hope = current.next()?.id == stranded.newest.member.id && current.next().is_none();
+    let is_misled =
+        |it: &Status| it.condition == Condition::Hopeless && it.last < stranded.newest.last;
+    let is_down = |node: &Verdict| matches!(node.state, State::Silent | State::Unasked);
+    let majority_runs = cluster.no_majority(is_down).is_none();
+    (is_only_hope && majority_runs && cluster.statuses.iter().any(is_misled))
+        .then(|| stranded.cause())
+}
+
 /// A node knows that the data is lost, or believes it and has no server to catch up from.
 fn halted(cluster: &Cluster<'_>) -> Option<Cause> {
     let is_any = |state| cluster.nodes.iter().any(|node| node.state == state);
@@ -86,13 +101,11 @@ fn out_of_date(cluster: &Cluster<'_>) -> Option<Cause> {
 
 /// A majority answers, but needs votes that only a server with `--never-lead` could get.
 fn never_leads(cluster: &Cluster<'_>) -> Option<Cause> {
-    let newest = &cluster.stranded.as_ref()?.newest;
+    let stranded = cluster.stranded.as_ref()?;
     let majority_answers = cluster.no_majority(|node| node.state.is_unheard()).is_none();
     let is_blocked =
         cluster.no_majority(|node| node.state.is_unheard() || node.withholds_vote).is_some();
-    let is_durable = newest.health.is_some_and(|health| health.is_durable);
-    (majority_answers && is_blocked)
-        .then_some(Cause::NeverLeads { node: newest.member.id, is_durable })
+    (majority_answers && is_blocked).then(|| stranded.cause())
 }
 
 impl Cluster<'_> {

@@ -98,6 +98,19 @@ fn never_lead_is_the_cause_only_while_a_majority_answers_and_no_other_server_can
 }
 
 #[test]
+fn a_server_that_knows_of_no_majority_cannot_borrow_the_log_of_one_that_never_leads() {
+    let mut trio = Trio::new();
+    trio.health(1).never_leads = true;
+    trio.node(2).last = entry(5);
+    trio.node(2).condition = Condition::Hopeless;
+    assert_eq!(trio.cause(), Some(Cause::NoLeader), "with a loan it gets the witness's vote");
+    trio.stop(3);
+    assert_eq!(trio.cause(), Some(Cause::NeverLeads { node: NodeId(1), is_durable: true }));
+    trio.node(1).condition = Condition::Hopeless;
+    assert_eq!(trio.cause(), Some(Cause::Halted));
+}
+
+#[test]
 fn a_member_without_an_address_is_missing_if_it_answers_without_its_data() {
     let mut trio = Trio::new();
     trio.members[0].address = Address::EMPTY;

@@ -2,6 +2,7 @@
 
 use coracle::{Condition, EntryId, Member, NodeId, Part, Status};
 
+use super::Cause;
 use crate::address::place;
 
 /// The verdict on a member, or on another node that has answered.
@@ -36,8 +37,7 @@ pub enum State {
 
 /// Judges each member, in their order, and then each other node that has answered.
 pub fn judge(members: &[Member], statuses: &[Status], stranded: Option<&Stranded>) -> Vec<Verdict> {
-    let witnessed = statuses.iter().filter(|status| is_witness(status));
-    let witnessed = witnessed.map(|status| status.last).max().unwrap_or_default();
+    let witnessed = last_witnessed(statuses);
     let listed = members.iter().map(|member| {
         let status = status_of(member, statuses);
         Verdict {
@@ -129,9 +129,13 @@ impl Stranded {
             .filter(|member| member.part.is_in_new_half() && !member.is_witness())
             .filter_map(|member| status_of(member, statuses))
             .partition(|status| status.health.is_some_and(|health| health.never_leads));
+        let witnessed = last_witnessed(statuses);
+        let is_lost = |server: &Status| State::of_status(server, witnessed) == State::Lost;
         let can_lend = |lender: &&Status| {
             let EntryId { term, index } = lender.base;
-            willing.iter().any(|server| server.last.index >= index && server.last.term >= term)
+            // Only a candidate borrows, and a server that has lost its majority never becomes one.
+            let mut borrowers = willing.iter().filter(|it| !is_lost(it));
+            borrowers.any(|server| server.last.index >= index && server.last.term >= term)
         };
         let (lenders, stranded): (Vec<&Status>, Vec<_>) = reluctant.into_iter().partition(can_lend);
         Some(Self {
@@ -142,6 +146,12 @@ impl Stranded {
         })
     }
 
+    /// The cause that names the one with the newest log.
+    pub fn cause(&self) -> Cause {
+        let is_durable = self.newest.health.is_some_and(|health| health.is_durable);
+        Cause::NeverLeads { node: self.newest.member.id, is_durable }
+    }
+
     /// Whether this member votes only for one of these logs. A witness does if it has seen entries
     /// that only they hold.
     fn binds(&self, member: &Member, status: &Status) -> bool {
@@ -150,6 +160,12 @@ impl Stranded {
         }
         !self.has_lender && self.best_willing < Some(status.last) && status.last <= self.newest.last
     }
+}
+
+/// The newest entry that a witness has seen.
+fn last_witnessed(statuses: &[Status]) -> EntryId {
+    let witnesses = statuses.iter().filter(|status| is_witness(status));
+    witnesses.map(|status| status.last).max().unwrap_or_default()
 }
 
 pub fn is_witness(status: &Status) -> bool {
