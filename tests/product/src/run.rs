@@ -21,6 +21,7 @@ mod storm;
 pub mod workload;
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::ops::Range;
 use std::rc::Rc;
@@ -51,8 +52,8 @@ pub(crate) struct Run {
     pub plan: Plan,
     pub history: RefCell<History>,
     pub claim: Cell<Claim>,
-    /// Versions up to this one may stem from level 1.
-    pub versions_from: Cell<u64>,
+    /// For each epoch, an index by which it had reached level 2.
+    versions_from: RefCell<BTreeMap<u64, u64>>,
     uses_versions: Cell<bool>,
     chance: RefCell<Chance>,
     counter: Cell<u64>,
@@ -168,7 +169,7 @@ impl Run {
         Self {
             history: RefCell::default(),
             claim: Cell::default(),
-            versions_from: Cell::new(0),
+            versions_from: RefCell::default(),
             uses_versions: Cell::new(false),
             chance: RefCell::new(Chance::new(seed, 4)),
             counter: Cell::new(0),
@@ -373,10 +374,21 @@ impl Run {
     }
 
     fn use_versions(&self) {
-        if !self.uses_versions.replace(true) {
-            let last = self.members().into_iter().filter_map(|id| self.sim.status(id));
-            self.versions_from.set(last.map(|status| status.last.index.0).max().unwrap_or(0) + 16);
+        self.uses_versions.set(true);
+    }
+
+    /// Whether this is certainly the version of a key's own write. Keys from level 1 share the one
+    /// at which level 2 was reached, and a cluster that forms again starts at level 1.
+    pub fn is_own_version(&self, epoch: Epoch, version: u64) -> bool {
+        let mut known = self.versions_from.borrow_mut();
+        if !known.contains_key(&epoch.0) {
+            let servers = self.servers().into_iter().filter_map(|id| self.sim.status(id));
+            let has_versions =
+                |it: &Status| it.epoch == epoch && it.upgrade.is_some_and(|it| it.level >= 2);
+            let reached = servers.filter(has_versions).map(|it| it.applied.0).min();
+            known.extend(reached.map(|index| (epoch.0, index)));
         }
+        known.get(&epoch.0).is_some_and(|reached| version > *reached)
     }
 
     /// A client on a new machine.

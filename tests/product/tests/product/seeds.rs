@@ -130,7 +130,10 @@ fn seeds_that_have_found_faults_in_all_dimensions_keep_every_promise() {
 
 #[test]
 fn seeds_that_have_found_faults_with_the_latest_dimensions_keep_every_promise() {
-    for seed in [7_003_079, 7_012_900, 7_023_160, 7_025_631, 7_028_549] {
+    for seed in [
+        7_003_079, 7_012_900, 7_023_160, 7_025_631, 7_028_549, 8_000_266, 8_007_775, 8_015_558,
+        8_022_484,
+    ] {
         let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
         assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");
     }

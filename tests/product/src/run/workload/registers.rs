@@ -100,10 +100,8 @@ fn is_final<T>(result: &Result<T, StoreError>) -> bool {
 pub(crate) fn read(run: &Run, client: &mut Client, key: u8) -> Result<Option<WriteId>, StoreError> {
     let called = run.history.borrow_mut().moment();
     let (found, version) = if run.uses_versions() {
-        // Keys from before level 2 have no version of their own.
         let found = client.read(name(key))?;
-        let version =
-            found.as_ref().map(|it| it.version).filter(|it| *it > run.versions_from.get());
+        let version = found.as_ref().map(|it| it.version);
         (found.map(|found| found.value), version)
     } else {
         (client.value(name(key))?, None)
@@ -111,6 +109,7 @@ pub(crate) fn read(run: &Run, client: &mut Client, key: u8) -> Result<Option<Wri
     let saw = found.map(|found| writer(run, &found));
     run.sim.say(format_args!("read of key {key}: write {saw:?}, version {version:?}"));
     let epoch = client.epoch().expect("an answer has one");
+    let version = version.filter(|version| run.is_own_version(epoch, *version));
     run.history.borrow_mut().read(Read { key, called, epoch, saw, version });
     Ok(saw)
 }
