@@ -42,6 +42,19 @@ fn an_erase_that_outlasts_the_election_timeout_costs_the_leadership() {
     assert!(elections(Chip { erase: 400..=400, ..USUAL }, 100, MINUTE) > 0);
 }
 
+/// The last replies before such an erase are older than an election timeout when it ends.
+#[test]
+#[cfg_attr(miri, ignore = "it takes hours there")]
+fn a_leader_reads_the_replies_of_an_erase_before_it_checks_its_quorum() {
+    let mut cluster = Cluster::formed(Chip { erase: 1..=1, ..USUAL }, 0);
+    let leader = cluster.boards.iter().position(Board::is_leader).unwrap();
+    let (term, erases) = (cluster.term(), cluster.boards[leader].erases());
+    cluster.boards[leader].chip.erase = 130..=130;
+    cluster.run(10 * MINUTE, Some(313));
+    assert!(cluster.boards[leader].erases() > erases + 30);
+    assert_eq!(cluster.term(), term);
+}
+
 #[test]
 #[cfg_attr(miri, ignore = "it takes hours there")]
 fn a_follower_restarts_and_catches_up_without_an_election() {
