@@ -47,7 +47,7 @@ fn a_leader_is_cut_off_and_loses_an_entry() {
     lesson.step();
     lesson.sees(
         "log(A).at(-1) === `${TERM} set x 2 uncommitted`
-             && [B, C].every((id) => log(id)[log(A).length - 1].endsWith('no-op committed'))",
+             && [B, C].every((id) => log(id)[log(A).length - 1]?.endsWith('no-op committed'))",
     );
     lesson.step();
     lesson.sees("has(B, 'set y 3 committed') && has(C, 'set y 3 committed') && !has(A, 'y 3')");
