@@ -70,7 +70,7 @@ impl Process {
         (self.subkey, self.heard_at) = (subkey, now);
     }
 
-    /// Measures the silence that a datagram ends. Those that arrive within one beat end none.
+    /// Measures the silence that a datagram ends, by the beats that have begun since the last one.
     pub(super) fn measure_pause(&mut self, now: Ticks, beat: Ticks) {
         let beats_at = |time: Ticks| time.0.checked_div(beat.0).unwrap_or(0);
         let beats = beats_at(now).saturating_sub(beats_at(self.heard_at));

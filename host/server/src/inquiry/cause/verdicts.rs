@@ -133,7 +133,7 @@ impl Stranded {
         let is_lost = |server: &Status| State::of_status(server, witnessed) == State::Lost;
         let can_lend = |lender: &&Status| {
             let EntryId { term, index } = lender.base;
-            // Only a candidate borrows, and a server that has lost its majority never becomes one.
+            // A loan does not help a server whose list of members has no majority left.
             let mut borrowers = willing.iter().filter(|it| !is_lost(it));
             borrowers.any(|server| server.last.index >= index && server.last.term >= term)
         };
