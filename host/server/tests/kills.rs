@@ -2,15 +2,16 @@
 //!
 //! It needs nothing of Unix, so `tests/run wine` runs it too.
 
-use std::io::{BufRead, BufReader};
-use std::net::UdpSocket;
+use std::io::{BufRead, BufReader, ErrorKind};
+use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
+use std::sync::{Arc, Mutex};
 use std::{env, fs, process, thread};
 
 use coracle_server::{Server, Service};
-use coracle_udp::ports::free_ports;
+use coracle_udp::ports::free_port;
 use coracle_udp::waiting::{PATIENCE, until};
 use serde::{Deserialize, Serialize};
 
@@ -20,15 +21,8 @@ fn no_acknowledged_command_is_lost() {
         return serve(id.parse().unwrap());
     }
     let folder = tempfile::tempdir().unwrap();
-    let ports @ [a, b, c] = free_ports();
-    let list = format!("1=127.0.0.1:{a},2=127.0.0.1:{b},3=127.0.0.1:{c}");
-    let start = |id: u32| {
-        // Wine may close the socket of a killed process some time after its end.
-        until("the port is free", || {
-            UdpSocket::bind(("127.0.0.1", ports[id as usize - 1])).is_ok()
-        });
-        Member::start(id, &list, folder.path())
-    };
+    let network = Network::start();
+    let start = |id| Member::start(id, &network, folder.path());
     let mut members = Vec::from([1, 2, 3].map(start));
     members.iter_mut().for_each(|member| while member.next_count() == 0 {});
     for id in [1, 2, 3] {
@@ -70,6 +64,8 @@ impl Service for Counter {
 fn serve(id: u32) {
     let server = Server::service(Counter::default()).id(id).log(1 << 20, 256);
     let server = server.members(env::var("MEMBER_LIST").unwrap());
+    let server = server.listen(env::var("MEMBER_LISTEN").unwrap());
+    let server = server.advertise(env::var("MEMBER_ADVERTISE").unwrap());
     let member = server.data_dir(env::var_os("MEMBER_DATA").unwrap()).start().unwrap();
     let mut count = None;
     until("a read succeeds", || {
@@ -98,11 +94,14 @@ struct Member {
 }
 
 impl Member {
-    fn start(id: u32, list: &str, folder: &Path) -> Self {
+    fn start(id: u32, network: &Network, folder: &Path) -> Self {
+        let [a, b, c] = [1, 2, 3].map(|id| network.address(id));
         let mut child = Command::new(env::current_exe().unwrap())
             .arg("--nocapture")
             .env("MEMBER_ID", id.to_string())
-            .env("MEMBER_LIST", list)
+            .env("MEMBER_LIST", format!("1={a},2={b},3={c}"))
+            .env("MEMBER_LISTEN", network.new_listen_address(id).to_string())
+            .env("MEMBER_ADVERTISE", network.address(id).to_string())
             .env("MEMBER_DATA", folder.join(id.to_string()))
             .stdout(Stdio::piped())
             .spawn()
@@ -130,6 +129,52 @@ impl Member {
 impl Drop for Member {
     fn drop(&mut self) {
         let _ended = self.child.kill().and_then(|()| self.child.wait());
+    }
+}
+
+/// Gives each member a fixed address, and forwards its datagrams to the port of its current process.
+///
+/// A member cannot reuse its port, because Wine 8 sometimes never closes the socket of a killed process.
+struct Network {
+    sockets: [UdpSocket; 3],
+    listen_addresses: Mutex<[Option<SocketAddr>; 3]>,
+}
+
+impl Network {
+    fn start() -> Arc<Self> {
+        let sockets = [(); 3].map(|()| UdpSocket::bind(("127.0.0.1", free_port())).unwrap());
+        let network = Arc::new(Self { sockets, listen_addresses: Mutex::default() });
+        for to in 0..3 {
+            let network = Arc::clone(&network);
+            thread::spawn(move || network.forward(to));
+        }
+        network
+    }
+
+    fn address(&self, id: u32) -> SocketAddr {
+        self.sockets[id as usize - 1].local_addr().unwrap()
+    }
+
+    fn new_listen_address(&self, id: u32) -> SocketAddr {
+        let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
+        self.listen_addresses.lock().unwrap()[id as usize - 1] = Some(address);
+        address
+    }
+
+    fn forward(&self, to: usize) {
+        let mut buffer = vec![0; 1 << 16];
+        loop {
+            let (length, source) = match self.sockets[to].recv_from(&mut buffer) {
+                // Windows reports here that an earlier datagram went to a closed port.
+                Err(error) if error.kind() == ErrorKind::ConnectionReset => continue,
+                received => received.unwrap(),
+            };
+            let addresses = *self.listen_addresses.lock().unwrap();
+            let from = addresses.iter().position(|address| *address == Some(source));
+            if let (Some(from), Some(destination)) = (from, addresses[to]) {
+                self.sockets[from].send_to(&buffer[..length], destination).unwrap();
+            }
+        }
     }
 }
 
