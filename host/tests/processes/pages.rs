@@ -58,7 +58,7 @@ const LONG: &[(&str, &str)] = &[
     ("cargo test-udp", "processes"),
     ("tests/measure catch-up", BY_HAND),
     ("tests/measure core --beside --write", BY_HAND),
-    ("tests/measure core --rounds 1 --write", BY_HAND),
+    ("tests/measure core --rounds 7 --write", BY_HAND),
     ("tests/measure database crashes", BY_HAND),
     ("tests/measure database large", BY_HAND),
     ("tests/measure database worker 3", BY_HAND),
