@@ -7,20 +7,17 @@ use crate::examples::{run, steps, with_ports};
 use crate::kit::pages::page;
 use crate::kit::{Folder, free_ports};
 
-/// Debian's directory for Node.js packages.
-const PACKAGES: &str = "NODE_PATH=/usr/share/nodejs";
-
 #[test]
 #[ignore = "needs python3 and nodejs: run tests/run http"]
 fn every_line_of_the_page_of_http_does_what_is_shown() {
-    for (program, package) in [
-        ("curl --version", "curl"),
-        ("python3 --version", "python3"),
-        ("node --version", "nodejs"),
-        ("node -e 'require(\"eventsource\")'", "node-eventsource"),
+    for (program, remedy) in [
+        ("curl --version", "install curl"),
+        ("python3 --version", "install Python"),
+        ("node --version", "install Node.js"),
+        ("node -e 'require(\"eventsource\")'", "put npm's eventsource in NODE_PATH"),
     ] {
-        let there = Command::new("sh").args(["-c", &format!("{PACKAGES} {program}")]).output();
-        assert!(there.unwrap().status.success(), "install Debian's package {package}");
+        let there = Command::new("sh").args(["-c", program]).output();
+        assert!(there.unwrap().status.success(), "{remedy}");
     }
     let [udp, web] = free_ports();
     let page = with_ports(&page("use/http.md"), &["50051", "8080"], [udp, web].into_iter());
@@ -38,7 +35,7 @@ fn every_line_of_the_page_of_http_does_what_is_shown() {
         let interpreter = if language == "js" { "node" } else { "python3" };
         let shown = format!("$ {interpreter} {name}");
         assert!(commands.contains(&shown), "{shown}");
-        commands = commands.replace(&shown, &format!("$ {PACKAGES} {interpreter} {path}"));
+        commands = commands.replace(&shown, &format!("$ {interpreter} {path}"));
         programs += 1;
     }
     assert_eq!(programs, 2);

@@ -60,6 +60,13 @@ install_python_packages() {
     "$work/python/bin/pip" install --quiet "$@"
 }
 
+# Installs these packages from npm in $work/node, and exports NODE_PATH.
+install_node_packages() {
+    node -e 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)' || fail 'this part needs Node.js 26 or newer'
+    npm install --silent --no-audit --no-fund --ignore-scripts --prefix "$work/node" "$@"
+    export NODE_PATH=$work/node/node_modules
+}
+
 # Skips the part unless it can make such namespaces.
 need_namespaces() {
     if [ "$(id -u)" -ne 0 ]; then
