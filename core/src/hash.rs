@@ -22,12 +22,9 @@ impl Hash {
 
     /// Mixes in bytes, eight at a time. The last word includes their count.
     pub(crate) fn add_bytes(&mut self, bytes: &[u8]) {
-        let words = bytes.chunks_exact(8);
-        let rest = words.remainder();
+        let (words, rest) = bytes.as_chunks();
         for word in words {
-            let mut eight = [0; 8];
-            eight.iter_mut().zip(word).for_each(|(to, from)| *to = *from);
-            self.add(u64::from_le_bytes(eight));
+            self.add(u64::from_le_bytes(*word));
         }
         let mut last = [0; 8];
         last.iter_mut().zip(rest).for_each(|(to, from)| *to = *from);

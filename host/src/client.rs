@@ -55,7 +55,8 @@ pub fn run(arguments: &ClientArguments) -> ExitCode {
         Err(error) => {
             let status = error.status();
             if let (ClientError::Unmet(unmet), true) = (&error, arguments.json) {
-                give(&unmet.json());
+                // A failed write is reported, and the status stays that of the error.
+                let _printed = give(&unmet.json());
             }
             complain(&error);
             if client.session().has_given_up() {

@@ -1,7 +1,9 @@
 //! Decodes postcard values from a [`Source`], which offers no slice to borrow strings from.
 
+use core::convert::Infallible;
+
 use postcard::de_flavors::Flavor;
-use postcard::{Deserializer, Error};
+use postcard::{Deserializer, UnexpectedEnd};
 use serde::de::DeserializeOwned;
 
 use crate::machine::{BadSnapshot, Source};
@@ -50,27 +52,28 @@ struct Reader<'de, K> {
 
 impl<'de, K: Source + 'de> Flavor<'de> for Reader<'de, K> {
     type Remainder = ();
-    type Source = ();
+    type PopError = UnexpectedEnd;
+    type FinalizeError = Infallible;
 
-    fn pop(&mut self) -> postcard::Result<u8> {
+    fn pop(&mut self) -> Result<u8, UnexpectedEnd> {
         let mut byte = [0];
-        self.source.read(&mut byte).map_err(|BadSnapshot| Error::DeserializeUnexpectedEnd)?;
+        self.source.read(&mut byte).map_err(|BadSnapshot| UnexpectedEnd)?;
         let [byte] = byte;
         Ok(byte)
     }
 
-    fn try_take_n(&mut self, length: usize) -> postcard::Result<&'de [u8]> {
+    fn try_take_n(&mut self, length: usize) -> Result<&'de [u8], UnexpectedEnd> {
         let Some((taken, rest)) = core::mem::take(&mut self.scratch).split_at_mut_checked(length)
         else {
             *self.missing = length;
-            return Err(Error::DeserializeUnexpectedEnd);
+            return Err(UnexpectedEnd);
         };
         self.scratch = rest;
-        self.source.read(taken).map_err(|BadSnapshot| Error::DeserializeUnexpectedEnd)?;
+        self.source.read(taken).map_err(|BadSnapshot| UnexpectedEnd)?;
         Ok(taken)
     }
 
-    fn finalize(self) -> postcard::Result<()> {
+    fn finalize(self) -> Result<(), Infallible> {
         Ok(())
     }
 }

@@ -170,10 +170,10 @@ impl Network {
     /// Applies a partition, replacing the previous one.
     pub fn cut(&mut self, partition: Partition, leader: Option<usize>, nodes: usize) {
         self.blocked = [0; NODES];
-        for from in 0..nodes {
+        for (from, blocked) in self.blocked[..nodes].iter_mut().enumerate() {
             for to in (0..nodes).filter(|to| *to != from) {
                 if partition.cuts(from, to, leader) {
-                    self.blocked[from] |= 1 << to;
+                    *blocked |= 1 << to;
                 }
             }
         }

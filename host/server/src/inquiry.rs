@@ -202,6 +202,7 @@ impl Inquiries {
     ///
     /// # Errors
     /// Why there is no answer.
+    #[expect(clippy::result_large_err, reason = "the signature is public")]
     pub async fn members(&self, servers: &[SocketAddr], limit: Ticks) -> Result<Listed, NoAnswer> {
         let first = match self.request(servers, Some(Admin::Members), false, limit).await {
             Answer::Members(listed) => listed,
@@ -247,6 +248,7 @@ impl Inquiries {
     ///
     /// # Errors
     /// Why there is no answer. The change may have been made.
+    #[expect(clippy::result_large_err, reason = "the signature is public")]
     pub async fn change(
         &self,
         servers: &[SocketAddr],

@@ -97,6 +97,8 @@
 pub mod address;
 pub mod database;
 mod datagram;
+#[doc(hidden)] // For `coracle-testing`.
+pub mod encoding;
 mod environment;
 mod failure;
 mod guards;

@@ -2,7 +2,8 @@
 //! [`write_later`], so that the member keeps running.
 
 use coracle::{BadSnapshot, Full, Sink, Source};
-use postcard::ser_flavors::{Flavor, Size};
+use postcard::BufferFull;
+use postcard::ser_flavors::Flavor;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -14,7 +15,7 @@ pub use coracle_disk::Later;
 /// # Errors
 /// `Full` if the sink is full.
 pub fn write(value: &impl Serialize, sink: &mut impl Sink) -> Result<(), Full> {
-    let length = postcard::serialize_with_flavor(value, Size::default()).map_err(|_| Full)?;
+    let length = postcard::serialized_size(value).map_err(|_| Full)?;
     sink.write(&(length as u64).to_le_bytes())?;
     let writer = Writer { sink, buffer: [0; BUFFER_BYTES], length: 0 };
     postcard::serialize_with_flavor(value, writer).map_err(|_| Full)
@@ -83,17 +84,19 @@ struct Writer<'a, K: Sink> {
 }
 
 impl<K: Sink> Writer<'_, K> {
-    fn flush(&mut self) -> postcard::Result<()> {
+    fn flush(&mut self) -> Result<(), BufferFull> {
         let length = std::mem::take(&mut self.length);
         let written = self.sink.write(self.buffer.get(..length).unwrap_or_default());
-        written.map_err(|Full| postcard::Error::SerializeBufferFull)
+        written.map_err(|Full| BufferFull)
     }
 }
 
 impl<K: Sink> Flavor for Writer<'_, K> {
     type Output = ();
+    type PushError = BufferFull;
+    type FinalizeError = BufferFull;
 
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), BufferFull> {
         if self.length == BUFFER_BYTES {
             self.flush()?;
         }
@@ -104,12 +107,12 @@ impl<K: Sink> Flavor for Writer<'_, K> {
         Ok(())
     }
 
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), BufferFull> {
         self.flush()?;
-        self.sink.write(bytes).map_err(|Full| postcard::Error::SerializeBufferFull)
+        self.sink.write(bytes).map_err(|Full| BufferFull)
     }
 
-    fn finalize(mut self) -> postcard::Result<()> {
+    fn finalize(mut self) -> Result<(), BufferFull> {
         self.flush()
     }
 }

@@ -53,7 +53,7 @@ impl Deadlines {
     pub(crate) fn feed(&self, now: Duration, ttl: Duration) -> Option<Grant> {
         let seconds = Self::watchdog_seconds(ttl);
         let before = self.until.saturating_sub(LATENESS + 2 * Duration::from_secs(seconds.into()));
-        Some(Grant { seconds, before }).filter(|_| now + SLACK <= before)
+        (now + SLACK <= before).then_some(Grant { seconds, before })
     }
 
     /// The time after a feed within which a watchdog must fire, while a service with this TTL is active.

@@ -180,7 +180,7 @@ impl Flow for Watchers {
         self.tell_time(slot, wire);
         let key = Key::new(format!("watched {slot}").as_bytes()).unwrap_or_default();
         let from = Cursor { version: u64::MAX, skip: 0 };
-        let query = postcard::to_allocvec(&Query::Changes { key, is_prefix: false, from });
+        let query = postcard::to_vec(&Query::Changes { key, is_prefix: false, from });
         let query = query.map_err(io::Error::other)?;
         if let Some(client) = self.clients.get_mut(slot) {
             let started = client.query(&query);

@@ -282,7 +282,7 @@ pub(crate) fn encode_lists(conditions: &[Condition<'_>], operations: &[Operation
 
 fn append(command: &mut Vec<u8>, part: &impl Serialize) {
     // Writing to a vector cannot fail.
-    let _written = postcard::to_io(part, command);
+    let _written = postcard::serialize_with_flavor(part, command);
 }
 
 #[cfg(test)]

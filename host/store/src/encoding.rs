@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use coracle::Moment;
-use postcard::experimental::serialized_size;
+use postcard::serialized_size;
 use serde::Serialize;
 
 /// Encodes a command or a query.
 pub fn encode(message: &impl Serialize) -> Vec<u8> {
     // Writing to a vector cannot fail.
-    postcard::to_stdvec(message).unwrap_or_default()
+    postcard::to_vec(message).unwrap_or_default()
 }
 
 /// Converts to milliseconds, rounding up.

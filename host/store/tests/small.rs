@@ -407,7 +407,7 @@ fn value(length: usize) -> Vec<u8> {
 }
 
 fn bytes_of(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).unwrap()
+    postcard::to_vec(value).unwrap()
 }
 
 struct Bytes(Vec<u8>);

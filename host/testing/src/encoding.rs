@@ -2,11 +2,7 @@
 
 use coracle::{Full, Sink, StateMachine};
 use coracle_devices::chance::mix_bytes;
-use serde::Serialize;
-
-pub fn encode(value: &impl Serialize) -> Result<Vec<u8>, postcard::Error> {
-    postcard::to_extend(value, Vec::new())
-}
+pub use coracle_server::encoding::{decode, encode};
 
 pub fn snapshot(machine: &impl StateMachine) -> Result<Vec<u8>, String> {
     let mut sink = Unlimited(Vec::new());

@@ -22,7 +22,7 @@ pub fn run(bytes: &[u8]) {
     let is_accepted = match input.byte() % 4 {
         0 => replica.restore(&mut &with_header(input.0)[..]).is_ok(),
         1 => replica.restore(&mut input.0).is_ok(),
-        2 => apply(&mut replica, &postcard::to_stdvec(&(COMMAND, input.0)).unwrap()),
+        2 => apply(&mut replica, &postcard::to_vec(&(COMMAND, input.0)).unwrap()),
         _ => apply(&mut replica, input.0),
     };
     if !is_accepted {

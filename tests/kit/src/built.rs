@@ -7,7 +7,8 @@ use std::{env, fs, io};
 /// that is missing or out of date.
 pub fn example(name: &str) -> PathBuf {
     let test = env::current_exe().expect("a path");
-    let path = test.ancestors().nth(2).expect("a folder").join("examples").join(name);
+    // A test program is in PROFILE/build/PACKAGE/HASH/out.
+    let path = test.ancestors().nth(5).expect("a folder").join("examples").join(name);
     if let Err(error) = check_is_fresh(&path) {
         panic!("example {name}: {error}; run `cargo build --examples` first");
     }

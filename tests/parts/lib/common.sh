@@ -7,7 +7,7 @@ readonly parts=${work%/*}
 readonly target_dir=${CARGO_TARGET_DIR:-target}
 readonly TARGET=thumbv7m-none-eabi
 # Miri needs a nightly toolchain; this one is known to include it.
-readonly NIGHTLY=nightly-2026-05-20
+readonly NIGHTLY=nightly-2026-11-11
 readonly SEEDS=${SEEDS:-12000}
 # The same packages and features as plain `cargo test`, so that nothing is compiled twice.
 readonly WHOLE=(--locked --workspace)

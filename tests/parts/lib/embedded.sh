@@ -51,14 +51,14 @@ check_no_alloc() {
 # Checks a microcontroller program that uses these crates and has no allocator. The first argument
 # is the first crate's metadata file.
 link() {
-    local checked=$1 crate
+    local checked=$1 crate folders=("$target_dir"/{"$TARGET"/,}debug/build/*/*/out)
     shift
     {
         echo '#![no_std]'
         for crate; do echo "extern crate $crate;"; done
         echo '#[panic_handler] fn panic(_: &core::panic::PanicInfo<'"'"'_>) -> ! { loop {} }'
     } | rustc --edition 2024 --crate-name linked --crate-type staticlib --target "$TARGET" \
-        -C panic=abort -L dependency="${checked%/*}" -L dependency="$target_dir/debug/deps" \
+        -C panic=abort "${folders[@]/#/-Ldependency=}" \
         --extern "$1=$checked" --emit metadata -o "$work/linked.rmeta" -
 }
 

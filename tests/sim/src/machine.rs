@@ -111,7 +111,7 @@ pub struct Command<'a> {
 /// Encodes a command.
 pub fn encode_command(operation: OperationId, key: u8, change: Change, padding: &[u8]) -> Vec<u8> {
     let command = Command { operation, key, change, padding };
-    postcard::to_stdvec(&command).unwrap_or_default()
+    postcard::to_vec(&command).unwrap_or_default()
 }
 
 fn as_bytes<S: serde::Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {

@@ -108,10 +108,10 @@ fn moments(film: &Film, shown: &Shown, lines: &RangeInclusive<usize>, first: usi
             Moment::Command(order) => {
                 is_in = lines.contains(&order.line);
                 moments.extend(remark.take().filter(|_| is_in));
-                moments.extend(Some(place).filter(|_| is_in && shown.moments[place]));
+                moments.extend((is_in && shown.moments[place]).then_some(place));
             }
             Moment::Step(_) | Moment::Walls(_) => {
-                moments.extend(Some(place).filter(|_| is_in && shown.moments[place]));
+                moments.extend((is_in && shown.moments[place]).then_some(place));
             }
         }
     }

@@ -88,7 +88,7 @@ proptest! {
     fn an_integer_survives_postcard(value in any_big(300)) {
         let (sign, magnitude) = value.to_bytes_le();
         let integer = Integer::new(sign == Sign::Minus, &magnitude);
-        let bytes = postcard::to_extend(&integer, Vec::new()).unwrap();
+        let bytes = postcard::to_vec(&integer).unwrap();
         let (decoded, rest) = postcard::take_from_bytes::<Integer<'_>>(&bytes).unwrap();
         prop_assert_eq!((decoded, rest.len()), (integer, 0));
     }
@@ -131,11 +131,8 @@ fn encodings_that_are_not_minimal_are_refused() {
     for bytes in refused {
         assert!(postcard::take_from_bytes::<Integer<'_>>(bytes).is_err(), "{bytes:?}");
     }
-    assert_eq!(
-        postcard::to_extend(&Integer::new(true, &[5, 1]), Vec::new()).unwrap(),
-        [1, 2, 5, 1]
-    );
-    assert_eq!(postcard::to_extend(&Integer::ZERO, Vec::new()).unwrap(), [0, 0]);
+    assert_eq!(postcard::to_vec(&Integer::new(true, &[5, 1])).unwrap(), [1, 2, 5, 1]);
+    assert_eq!(postcard::to_vec(&Integer::ZERO).unwrap(), [0, 0]);
 }
 
 #[test]

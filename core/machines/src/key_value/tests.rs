@@ -252,7 +252,7 @@ fn a_store_without_memory_refuses_and_does_not_fail() {
 #[test]
 fn keys_out_of_order_or_twice_are_no_snapshot() {
     let mut two = store(100, 4);
-    for order in [[b'a', b'b'], [b'b', b'a'], [b'a', b'a']] {
+    for order in [*b"ab", *b"ba", *b"aa"] {
         let [first, second] = order;
         let bytes = [2, 0, 0, 0, 1, 0, 0, first, 1, 0, 0, second];
         assert_eq!(two.restore(&mut bytes.as_slice()).is_ok(), first < second);

@@ -286,7 +286,7 @@ fn every_message_survives_postcard() {
 
 #[test]
 fn a_command_has_these_bytes() {
-    let encode = |command: Command<'_>| postcard::to_extend(&command, Vec::new()).unwrap();
+    let encode = |command: Command<'_>| postcard::to_vec(&command).unwrap();
     assert_eq!(encode(Command::Add(number(-258).as_integer())), [0, 1, 2, 2, 1]);
     assert_eq!(encode(Command::Set { key: b"A", value: b"42" }), b"\x04\x01A\x0242");
     assert_eq!(encode(Command::Delete { key: b"A" }), b"\x05\x01A");

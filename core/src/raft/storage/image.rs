@@ -114,8 +114,8 @@ impl Retained {
     /// Decodes the words. `None` if no node could have written them.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
         let mut words = [0; Self::WORDS];
-        for (word, eight) in words.iter_mut().zip(bytes.chunks_exact(8)) {
-            *word = u64::from_le_bytes(eight.try_into().ok()?);
+        for (word, eight) in words.iter_mut().zip(bytes.as_chunks().0) {
+            *word = u64::from_le_bytes(*eight);
         }
         let [cluster, id, ids, sizes, incarnation, epoch, term, voted, vote, rest @ ..] = words;
         let [base_term, base, last_term, last, commit, applied, rest @ ..] = rest;

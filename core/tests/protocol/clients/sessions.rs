@@ -88,7 +88,7 @@ fn a_ticket_is_resumed_only_if_a_number_is_left_and_its_command_fits() {
     for (number, length, result) in cases {
         let command = &[0_u8; 65][..length];
         let fields = (client().id(), Epoch(5), SessionId(8), 1_u64, 1_u64, number, command);
-        let bytes = postcard::to_extend(&fields, Vec::new()).unwrap();
+        let bytes = postcard::to_vec(&fields).unwrap();
         assert_eq!(client().resume(&Ticket::decode(&bytes).unwrap()), result);
     }
 }

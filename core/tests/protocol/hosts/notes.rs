@@ -21,7 +21,7 @@ pub const NOTE: Note<'static> =
 
 impl Note<'_> {
     pub fn encode(self) -> Vec<u8> {
-        postcard::to_extend(&self, Vec::new()).unwrap()
+        postcard::to_vec(&self).unwrap()
     }
 
     /// The encoding, with a text of this length.

@@ -121,7 +121,7 @@ fn a_snapshot_that_overstates_the_length_of_a_response_is_refused() {
     let state = cluster.state(0);
     let (before, response) = state.split_at(state.len() - 1000);
     for length in [999_u64, 1 << 62] {
-        let length = postcard::to_extend(&length, Vec::new()).unwrap();
+        let length = postcard::to_vec(&length).unwrap();
         let state = [before, &length, &response[2..]].concat();
         assert_eq!(cluster.node(0).restore(&mut &state[..]), Err(BadSnapshot));
         assert_eq!(cluster.node(0).restore(&mut Stream(&state)), Err(BadSnapshot));

@@ -92,7 +92,7 @@ fn send(
 ) {
     let mut content: Vec<u8> = (0..bytes).map(pattern).collect();
     content[0] = hundreds;
-    let command = &postcard::to_extend(&content.as_slice(), Vec::new()).unwrap();
+    let command = &postcard::to_vec(&content.as_slice()).unwrap();
     let epoch = cluster.node(leader).raft().hard_state().epoch;
     let route = ClientRoute { cluster: ClusterId(7), epoch, client: ClientId(client) };
     let request = Request { want: Want::Command { session, sequence, command }, padding: &[] };

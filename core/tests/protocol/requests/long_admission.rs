@@ -93,7 +93,7 @@ fn allowing_long_commands_changes_no_incarnation_that_may_be_known() {
 }
 
 fn request_long_command(cluster: &mut Cluster, leader: usize) {
-    let command = &postcard::to_extend(&vec![0_u8; 60_000].as_slice(), Vec::new()).unwrap();
+    let command = &postcard::to_vec(&vec![0_u8; 60_000].as_slice()).unwrap();
     let epoch = cluster.node(leader).raft().hard_state().epoch;
     let route = ClientRoute { cluster: cluster.id, epoch, client: ClientId(1) };
     let want = Want::Command { session: SessionId(1), sequence: 1, command };

@@ -154,7 +154,7 @@ impl Sessions {
 
 /// Commits a no-op in the client's session. If that has expired, the next change opens another.
 fn probe(client: &mut Client) -> Result<(), Failure> {
-    let nothing = postcard::to_stdvec(&Command::Sum(0, 0)).unwrap_or_default();
+    let nothing = postcard::to_vec(&Command::Sum(0, 0)).unwrap_or_default();
     let session = client.session();
     session.limit(PROBE_TIMEOUT);
     let answered = session.change::<Response>(nothing);

@@ -6,7 +6,6 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use coracle::{EntryId, Incarnation, Index};
-use postcard::ser_flavors::Size;
 use serde::{Deserialize, Serialize};
 
 use super::batch::Bookmark;
@@ -92,7 +91,7 @@ impl Bookmarks {
             self.unused -= 1;
         }
         let contents = (key, mark, responses);
-        let length = postcard::serialize_with_flavor(&contents, Size::default());
+        let length = postcard::serialized_size(&contents);
         let mut bytes = Vec::with_capacity(1 + length.expect("our types have known lengths"));
         bytes.push(FORMAT);
         let bytes = append(bytes, &contents);

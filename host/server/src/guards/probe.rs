@@ -173,8 +173,9 @@ pub fn is_probe(query: &[u8]) -> bool {
 }
 
 /// Appends the postcard encoding of one of our own types.
-pub fn append(bytes: Vec<u8>, value: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(value, bytes).expect("a vector grows, and our types have known lengths")
+pub fn append(mut bytes: Vec<u8>, value: &impl Serialize) -> Vec<u8> {
+    postcard::to_extend(value, &mut bytes).expect("our types have known lengths");
+    bytes
 }
 
 /// Members with this format collect several samples at once, and accept scalars that change.

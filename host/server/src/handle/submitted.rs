@@ -1,10 +1,9 @@
 //! Converts the ending of a submission into the result that its caller expects.
 
-use std::fmt::Display;
-
 use coracle::{EntryId, Outcome, StateMachine, Term};
 use serde::de::DeserializeOwned;
 
+use crate::encoding;
 use crate::failure::reason::Opening;
 use crate::failure::{Failure, applied, by_fate, ended, is_not_understood};
 use crate::handle::request::Ending;
@@ -12,21 +11,16 @@ use crate::handle::submission::Submitted;
 
 /// Encodes a command, unless no member could decode it.
 pub fn encode<M: StateMachine>(command: &M::Command<'_>) -> Result<Vec<u8>, Failure> {
-    let refused = |why: &dyn Display| {
+    let refused = |why: String| {
         Failure::Refused(format!(
             "{} ({why}): a `StateMachine` uses postcard, which cannot handle `#[serde(tag)]`, \
              `untagged`, `flatten`, `skip_serializing_if` or `serde_json::Value`; a `Service` can",
             Opening::CommandCannotBeSent
         ))
     };
-    let bytes = postcard::to_extend(command, Vec::new()).map_err(|error| refused(&error))?;
-    let left = postcard::take_from_bytes::<M::Command<'_>>(&bytes).map(|(_, rest)| rest.len());
-    match left {
-        Ok(0) => Ok(bytes),
-        Ok(left) => Err(refused(&format_args!("decoding it leaves {left} bytes"))),
-        Err(postcard::Error::WontImplement) => Err(refused(&"it needs a self-describing format")),
-        Err(error) => Err(refused(&error)),
-    }
+    let bytes = encoding::encode(command).map_err(refused)?;
+    encoding::decode::<M::Command<'_>>(&bytes).map_err(refused)?;
+    Ok(bytes)
 }
 
 /// `level` is that of the command.

@@ -31,6 +31,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::fingerprint::{self, Fingerprint};
+use crate::encoding::{DecodeError, explain};
 use crate::guards::fault::caught;
 use crate::guards::hash::mix;
 use crate::guards::probe::append;
@@ -218,7 +219,7 @@ impl<'a> Document<'a> {
         let value = Item::first(&bytes)?;
         let (length, has_marks) = (value.bytes.len(), value.has_marks);
         let notes = (length < bytes.len()).then(|| Notes::parse(&bytes, length)).transpose();
-        let notes = notes.map_err(|error| format!("its notes are damaged: {error}"))?;
+        let notes = notes.map_err(|error| format!("its notes are damaged: {}", explain(&error)))?;
         Ok(Self { bytes, length, has_marks, notes })
     }
 
@@ -258,7 +259,7 @@ impl<'a> Document<'a> {
 
 impl Notes {
     /// Reads the notes that start at an offset.
-    fn parse(bytes: &[u8], at: usize) -> postcard::Result<Self> {
+    fn parse(bytes: &[u8], at: usize) -> Result<Self, DecodeError> {
         let ((fingerprint, count), mut rest) =
             postcard::take_from_bytes::<(u64, usize)>(&bytes[at..])?;
         let start = bytes.len() - rest.len();

@@ -36,7 +36,7 @@ impl Session {
         query: &impl Serialize,
         take: impl Fn(&[u8]) -> Option<T>,
     ) -> Result<Option<T>, Failure> {
-        let bytes = postcard::to_extend(query, Vec::new())
+        let bytes = crate::encoding::encode(query)
             .map_err(|error| Failure::Refused(format!("the query cannot be sent: {error}")))?;
         self.turn_to_reader();
         let answer = self.read(&bytes, take);

@@ -16,15 +16,12 @@ pub fn encode(ticket: &[u8]) -> String {
 pub fn decode(token: &str) -> Result<Vec<u8>, String> {
     let none = || "this is not a whole token: copy all of it".to_owned();
     let digits = token.trim().as_bytes();
-    let pairs = digits.chunks_exact(2);
-    if !pairs.remainder().is_empty() {
-        return Err(none());
-    }
-    let byte = |pair: &[u8]| {
+    let (pairs, []) = digits.as_chunks() else { return Err(none()) };
+    let byte = |pair: &[u8; 2]| {
         let digit = |at: usize| pair.get(at).and_then(|digit| char::from(*digit).to_digit(16));
         u8::try_from(digit(0)? * 16 + digit(1)?).ok()
     };
-    let bytes: Vec<u8> = pairs.map(byte).collect::<Option<_>>().ok_or_else(none)?;
+    let bytes: Vec<u8> = pairs.iter().map(byte).collect::<Option<_>>().ok_or_else(none)?;
     let (ticket, sum) = bytes.split_last_chunk::<4>().ok_or_else(none)?;
     let is_whole = crc32fast::hash(ticket) == u32::from_le_bytes(*sum);
     if !is_whole || Ticket::decode(ticket).is_none() {

@@ -135,7 +135,8 @@ impl LongClient {
         }
         // The command comes last, and is empty.
         bytes.pop();
-        postcard::to_extend(&substitute?, bytes).ok()
+        postcard::to_extend(&substitute?, &mut bytes).ok()?;
+        Some(bytes)
     }
 
     /// Takes over the long command that another client has cancelled, after [`resume`](Self::resume).

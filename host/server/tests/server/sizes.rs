@@ -55,7 +55,7 @@ fn text(bytes: usize, seed: usize) -> String {
 }
 
 fn command(number: u32, text: &str) -> Vec<u8> {
-    postcard::to_extend(&(number, text), Vec::new()).unwrap()
+    postcard::to_vec(&(number, text)).unwrap()
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub struct Invitation {
 
 impl Invitation {
     pub fn encode(&self) -> io::Result<String> {
-        let mut bytes = postcard::to_stdvec(self).map_err(io::Error::other)?;
+        let mut bytes = postcard::to_vec(self).map_err(io::Error::other)?;
         bytes.extend(self.ancestors.iter().flat_map(|epoch| epoch.0.to_le_bytes()));
         bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
         Ok(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes)))

@@ -167,10 +167,10 @@ fn differences_between_members_are_warnings() {
 
 /// Changes a status into one that ends after this many of its optional fields, as old ones do.
 fn truncate(status: &mut Status, fields: usize) {
-    let mut bytes = postcard::to_extend(&*status, Vec::new()).unwrap();
+    let mut bytes = postcard::to_vec(&*status).unwrap();
     let first = (status.health.unwrap(), status.upgrade.unwrap(), status.witness.unwrap());
     if fields > 0 {
-        bytes = postcard::to_extend(&(first, coracle::Crowding::default()), bytes).unwrap();
+        postcard::to_extend(&(first, coracle::Crowding::default()), &mut bytes).unwrap();
     }
     if fields > 4 {
         bytes.extend([0; 6]);

@@ -3,7 +3,7 @@
 use coracle_machines::store::{
     Answer, Became, Changed, Cursor, LeaseId, Listed, MAX_ITEMS, MAX_SHOWN_BYTES, Piece, Shown,
 };
-use postcard::experimental::serialized_size;
+use postcard::serialized_size;
 use serde::Serialize;
 
 use super::{
@@ -133,7 +133,7 @@ impl<T> Page<T> {
 fn append(page: &mut Vec<u8>, item: &impl Serialize) -> bool {
     let fits = page.is_empty()
         || serialized_size(item).is_ok_and(|bytes| page.len() + bytes <= LONG_PAGE_BYTES);
-    fits && postcard::to_io(item, page).is_ok()
+    fits && postcard::serialize_with_flavor(item, page).is_ok()
 }
 
 /// The maximum overhead of an item: a version, two lengths and two tags.

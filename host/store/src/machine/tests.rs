@@ -33,7 +33,7 @@ fn snapshot<M: StateMachine>(machine: &M) -> Vec<u8> {
 }
 
 fn encoded<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_stdvec(value).unwrap()
+    postcard::to_vec(value).unwrap()
 }
 
 fn new() -> Store {

@@ -7,11 +7,10 @@ use std::sync::Arc;
 
 use coracle::{BadSnapshot, Index, Moment, StateMachine};
 use coracle_devices::chance::mix_bytes;
-use serde::Deserialize;
 
 use super::Simulated;
 use crate::Random;
-use crate::encoding::{encode, snapshot, snapshot_digest};
+use crate::encoding::{decode, encode, snapshot, snapshot_digest};
 use crate::version::letters;
 
 /// What the test has said about a state machine.
@@ -259,12 +258,6 @@ fn set_moment(machine: &mut impl StateMachine, moment: Option<Moment>) {
     if let Some((era, moment)) = machine.era_mut().zip(moment) {
         era.resume(moment);
     }
-}
-
-/// Like a node, this refuses bytes that are left over.
-fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, postcard::Error> {
-    let (value, rest) = postcard::take_from_bytes(bytes)?;
-    if rest.is_empty() { Ok(value) } else { Err(postcard::Error::DeserializeBadEncoding) }
 }
 
 fn response_digest(response: &impl serde::Serialize) -> Option<u64> {

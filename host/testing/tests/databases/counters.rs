@@ -88,7 +88,7 @@ impl Database for Counters {
             tables.bookmarks.retain(|key, _| !bookmark.obsolete().contains(key));
         }
         if must_sync && self.mistake != Mistake::LosesSyncedWrites {
-            fs::write(&self.file, postcard::to_extend(&tables, Vec::new())?)?;
+            fs::write(&self.file, postcard::to_vec(&tables)?)?;
         }
         *stored = tables;
         Ok(())

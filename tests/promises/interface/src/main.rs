@@ -61,6 +61,9 @@ fn shorten(own: &str, line: &str) -> String {
         let (before, path) = rest.split_at(start);
         let (path, behind) = path.split_at(path.find(|it| !is_of_path(it)).unwrap_or(path.len()));
         let (library, inside) = path.split_once("::").unwrap_or((path, ""));
+        // Programs name these in `std`, wherever it defines them.
+        let is_io = ["core", "alloc"].contains(&library) && inside.starts_with("io::");
+        let library = if is_io { "std" } else { library };
         let is_upper = |name: &&str| name.starts_with(char::is_uppercase);
         let named = inside.split("::").position(|name| is_upper(&name));
         short.push_str(before);
@@ -69,6 +72,8 @@ fn shorten(own: &str, line: &str) -> String {
                 short.push_str(library);
                 inside.split("::").skip(modules).for_each(|name| short.extend(["::", name]));
             }
+            // `Infallible` is an alias of `!`.
+            _ if path == "never" => short.push_str("core::Infallible"),
             _ => short.push_str(path),
         }
         rest = behind;
@@ -157,6 +162,12 @@ const ONLY_READ: [&str; 14] = [
 #[cfg(test)]
 mod tests {
     use super::shorten;
+
+    #[test]
+    fn standard_types_have_the_names_that_programs_use() {
+        let line = "core::io::error::Result<core::result::Result<(), never>>";
+        assert_eq!(shorten("a", line), "std::Result<core::Result<(), core::Infallible>>");
+    }
 
     #[test]
     fn what_others_have_stands_without_their_modules() {

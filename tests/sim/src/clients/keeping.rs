@@ -60,7 +60,7 @@ impl Client {
         let verdict: Verdict = records.endings.promise(written, asked);
         verdict?;
         // A client answered by a deposed leader stops renewing: the promise must hold anyway.
-        self.kept = Some(kept).filter(|_| records.endings.leader == Some(from));
+        self.kept = (records.endings.leader == Some(from)).then_some(kept);
         Ok(Some(Micros(kept.span.0 / 5)))
     }
 }

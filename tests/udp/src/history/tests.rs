@@ -68,7 +68,7 @@ fn a_lie_among_thousands_of_answers_is_found_and_shown() {
                 }
                 None if matches!(history.operations[id.0].what, What::Read(_)) => {
                     history.answer(id, value);
-                    lie = Some(id).filter(|_| round == 200).or(lie);
+                    lie = (round == 200).then_some(id).or(lie);
                 }
                 None => history.refuse(id),
             }

@@ -56,7 +56,7 @@ pub async fn change(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Res
         1 => Command::Sub(operand),
         _ => Command::Mul(operand),
     };
-    let command = postcard::to_stdvec(&command).unwrap_or_default();
+    let command = postcard::to_vec(&command).unwrap_or_default();
     match clients.command(command).await? {
         (_, Outcome::Refused(why @ Refusal::TooLarge)) => Err(StoreError::Refused(why).into()),
         (entry, _) => Ok(object(StatusCode::OK, &applied(entry, None))),

@@ -102,7 +102,7 @@ impl Incoming {
     /// Receives a batch of `wanted` buffers, which is at most `CAPACITY`.
     fn fill<const CAPACITY: usize>(&mut self, socket: &UdpSocket) -> io::Result<()> {
         (self.next, self.count) = (0, 0);
-        let mut slots = self.slots.chunks_exact_mut(SLOT_BYTES);
+        let mut slots = self.slots.as_chunks_mut::<SLOT_BYTES>().0.iter_mut().map(|it| &mut it[..]);
         let mut slices: [_; CAPACITY] =
             array::from_fn(|_| IoSliceMut::new(slots.next().unwrap_or_default()));
         let slices = &mut slices[..self.wanted];

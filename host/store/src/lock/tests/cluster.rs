@@ -225,5 +225,5 @@ pub fn carry(cluster: &mut Cluster, contender: &mut Contender, question: &Questi
 }
 
 fn encoded(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).unwrap()
+    postcard::to_vec(value).unwrap()
 }
