@@ -38,7 +38,7 @@ pub(crate) fn encode_into<T: Serialize + ?Sized>(
 }
 
 /// The encoded length of a value, or `None` if it cannot be encoded.
-pub(crate) fn encoded_length<T: Serialize + ?Sized>(value: &T) -> Option<usize> {
+pub fn encoded_length<T: Serialize + ?Sized>(value: &T) -> Option<usize> {
     run(value, Output::Nothing)
 }
 

@@ -356,6 +356,7 @@ pub use self::{
 #[doc(hidden)] // For `coracle-server`, `coracle-flash` and the program.
 pub mod internal {
     pub use crate::configuration::encode_configuration;
+    pub use crate::encode::encoded_length;
     #[cfg(feature = "alloc")]
     pub use crate::machine::{Restorer, SnapshotKind};
     pub use crate::node::CommandContent;

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 
+use coracle::internal::encoded_length;
 use postcard::{DeserializerError, SerializerError, UnexpectedEnd};
 use serde::{Deserialize, Serialize};
 
@@ -12,12 +13,14 @@ pub(crate) type DecodeError = DeserializerError<UnexpectedEnd, Infallible>;
 /// # Errors
 /// Why postcard cannot encode it.
 pub fn encode(value: &impl Serialize) -> Result<Vec<u8>, String> {
-    postcard::to_vec(value).map_err(|error| match error {
-        SerializerError::SeqLengthUnknown => {
-            "it has a sequence or map of unknown length".to_owned()
+    match postcard::to_vec(value) {
+        // postcard ignores a `Display` that fails, and writes the start of its text.
+        Ok(bytes) if encoded_length(value).is_some() => Ok(bytes),
+        Err(SerializerError::SeqLengthUnknown) => {
+            Err("it has a sequence or map of unknown length".to_owned())
         }
-        _ => "its `Serialize` fails".to_owned(),
-    })
+        Ok(_) | Err(_) => Err("its `Serialize` fails".to_owned()),
+    }
 }
 
 /// Decodes a value. Like a node, it refuses bytes that are left over.
@@ -45,8 +48,32 @@ pub(crate) const fn explain(error: &DecodeError) -> &'static str {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use std::fmt;
 
     use super::*;
+
+    /// Its `Display` fails halfway.
+    struct Torn;
+
+    impl Serialize for Torn {
+        fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.collect_str(&fmt::from_fn(|f| f.write_str("ab").and(Err(fmt::Error))))
+        }
+    }
+
+    #[test]
+    fn a_value_whose_display_fails_is_neither_sent_nor_saved() {
+        struct Discard;
+
+        impl coracle::Sink for Discard {
+            fn write(&mut self, _: &[u8]) -> Result<(), coracle::Full> {
+                Ok(())
+            }
+        }
+
+        assert_eq!(encode(&Torn).unwrap_err(), "its `Serialize` fails");
+        assert!(crate::snapshot::write(&Torn, &mut Discard).is_err());
+    }
 
     #[test]
     fn errors_name_their_cause() {

@@ -1,6 +1,7 @@
 //! Snapshots for state machines whose state is a serde value. Write a large one with
 //! [`write_later`], so that the member keeps running.
 
+use coracle::internal::encoded_length;
 use coracle::{BadSnapshot, Full, Sink, Source};
 use postcard::BufferFull;
 use postcard::ser_flavors::Flavor;
@@ -15,7 +16,8 @@ pub use coracle_disk::Later;
 /// # Errors
 /// `Full` if the sink is full.
 pub fn write(value: &impl Serialize, sink: &mut impl Sink) -> Result<(), Full> {
-    let length = postcard::serialized_size(value).map_err(|_| Full)?;
+    // postcard would ignore a `Display` that fails, and write the start of its text.
+    let length = encoded_length(value).ok_or(Full)?;
     sink.write(&(length as u64).to_le_bytes())?;
     let writer = Writer { sink, buffer: [0; BUFFER_BYTES], length: 0 };
     postcard::serialize_with_flavor(value, writer).map_err(|_| Full)
