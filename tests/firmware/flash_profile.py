@@ -8,7 +8,8 @@ import subprocess
 INSTRUCTION = re.compile(r"^ *([0-9a-f]+):\t([0-9a-f]{4}(?: [0-9a-f]{4})?|[0-9a-f]{8}) *\t")
 CORE = re.compile(r"(?<!library)/core/src/(.*\.rs):\d+")
 LIBRARY = re.compile(r"/(postcard|serde_core|heapless|compiler-builtins|cortex-m|static_cell)\b")
-GENERIC = re.compile(r"<impl ([^<>]|<[^<>]*>)*>::")
+# Innermost angle brackets: generic arguments, or the `<Type as Trait>` that starts a path.
+ARGUMENTS = re.compile(r"(?<=\w)(::)?<[^<>]*>|<(?P<type>[^<> ]*)[^<>]*>")
 
 
 def profile(image: str) -> tuple[collections.Counter, collections.Counter]:
@@ -57,12 +58,19 @@ def chains(lines: list[str]):
         yield address, frames
 
 
+def plain(function: str) -> str:
+    """The path of a function without generic arguments. A closure counts as the function around it."""
+    function, count = re.sub(r"::\{(closure|shim)[^}]*\}| -> ", "", function), 1
+    while count:
+        function, count = ARGUMENTS.subn(lambda match: match["type"] or "", function)
+    return function
+
+
 def owner(frames: list[tuple[str, str]]) -> tuple[str, str]:
     """The file and the function that an instruction is attributed to."""
     for function, place in frames:
         if match := CORE.search(place):
-            name = GENERIC.sub("", function)
-            return match[1], name.split("::")[-1] if "{{" not in name else name.split("::")[-2]
+            return match[1], plain(function).split("::")[-1]
     for function, place in frames:
         if match := LIBRARY.search(place):
             return match[1], function
