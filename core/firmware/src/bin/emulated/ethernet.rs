@@ -42,11 +42,11 @@ impl Ethernet {
     /// Reads a frame. An oversized one is truncated, and then discarded by the stack.
     fn take(&mut self) -> &mut [u8] {
         let bytes = (read(CARD + RECEIVED_STATUS) >> 16 & 0x3fff) as usize;
-        let mut words = self.frame.chunks_exact_mut(4);
+        let mut words = self.frame.as_chunks_mut().0.iter_mut();
         for _word in 0..bytes.div_ceil(4) {
             let word = read(CARD + RECEIVED_DATA);
             if let Some(to) = words.next() {
-                to.copy_from_slice(&word.to_le_bytes());
+                *to = word.to_le_bytes();
             }
         }
         &mut self.frame[..bytes.saturating_sub(CHECKSUM_BYTES).min(FRAME_BYTES)]
