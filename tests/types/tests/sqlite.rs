@@ -33,8 +33,8 @@ fn open(path: &Path) -> rusqlite::Result<Connection> {
 fn refresh(file: &mut Connection, node: &ServiceHandle<Notes>) -> Result<(), Box<dyn Error>> {
     let Notes(notes) = node.read(Notes::clone).wait()?;
     let rows = file.transaction()?;
-    let known: usize = rows.query_row("SELECT count(*) FROM notes", [], |row| row.get(0))?;
-    for note in notes.iter().skip(known) {
+    let known: i64 = rows.query_row("SELECT count(*) FROM notes", [], |row| row.get(0))?;
+    for note in notes.iter().skip(known.try_into()?) {
         rows.execute("INSERT INTO notes VALUES (?1)", [note])?;
     }
     Ok(rows.commit()?)
