@@ -25,9 +25,12 @@ pub struct LogArguments {
 /// # Errors
 /// Shows the accepted forms.
 pub fn parse_size(text: &str) -> Result<u64, String> {
-    // The library saturates instead of reporting an overflow.
-    let size = text.trim().parse().ok().map(|ByteSize(bytes)| bytes).filter(|it| *it < u64::MAX);
-    size.ok_or_else(|| format!("{text:?} is not a number of bytes: write 65536, 64KiB or 16MB"))
+    // The library refuses a no-break space, rounds `1.5` to one byte, and saturates on an overflow.
+    let plain = text.trim().replace(char::is_whitespace, " ");
+    let lacks_unit = plain.contains('.') && !plain.ends_with(char::is_alphabetic);
+    let size = plain.parse().ok().map(|ByteSize(bytes)| bytes);
+    size.filter(|bytes| *bytes < u64::MAX && !lacks_unit)
+        .ok_or_else(|| format!("{text:?} is not a number of bytes: write 65536, 64KiB or 16MB"))
 }
 
 /// Parses the size of a log or a window.
@@ -94,7 +97,7 @@ mod tests {
 
     #[test]
     fn sizes_have_decimal_and_binary_units() {
-        for text in ["64MB", "64M", "64m", "64 MB", "64mb", "64000000", "64000 kB"] {
+        for text in ["64MB", "64M", "64m", "64 MB", "64\u{a0}MB", "64mb", "64000000", "64000 kB"] {
             assert_eq!(parse_size(text), Ok(64_000_000), "{text}");
         }
         for text in ["64MiB", "64 MiB", "64Mi", "64mib", " 65536KiB ", "0.0625GiB"] {
