@@ -9,11 +9,12 @@
 #![expect(unsafe_code, reason = "they replace functions of the C library")]
 
 use std::arch::naked_asm;
+use std::ffi::c_void;
 
 /// Like [`memmove`].
 #[unsafe(naked)]
 #[cfg_attr(target_env = "musl", unsafe(no_mangle))]
-unsafe extern "sysv64" fn memcpy(to: *mut u8, from: *const u8, length: usize) -> *mut u8 {
+unsafe extern "C" fn memcpy(to: *mut c_void, from: *const c_void, length: usize) -> *mut c_void {
     naked_asm!("jmp {}", sym memmove)
 }
 
@@ -25,7 +26,7 @@ unsafe extern "sysv64" fn memcpy(to: *mut u8, from: *const u8, length: usize) ->
 /// `from` must be readable, and `to` writable, for `length` bytes.
 #[unsafe(naked)]
 #[cfg_attr(target_env = "musl", unsafe(no_mangle))]
-unsafe extern "sysv64" fn memmove(to: *mut u8, from: *const u8, length: usize) -> *mut u8 {
+unsafe extern "C" fn memmove(to: *mut c_void, from: *const c_void, length: usize) -> *mut c_void {
     naked_asm!(
         "
         mov rax, rdi
@@ -133,13 +134,13 @@ mod tests {
             let near = |place: usize| place - 34..=place + 34;
             for to in near(from - length).chain(near(from)).chain(near(from + length)) {
                 let mut bytes = before.clone();
-                let start = bytes.as_mut_ptr();
+                let start = bytes.as_mut_ptr().cast::<c_void>();
                 let copy = if to.abs_diff(from) < length { memmove } else { memcpy };
                 // SAFETY: both ranges end at most 3 * length + 89 bytes into the vector.
-                let returned = unsafe { copy(start.add(to), start.add(from), length) };
+                let returned = unsafe { copy(start.byte_add(to), start.byte_add(from), length) };
                 let expected = [&before[..to], &before[from..][..length], &before[to + length..]];
                 assert!(bytes == expected.concat(), "{length} bytes from {from} to {to}");
-                assert_eq!(returned, start.wrapping_add(to));
+                assert_eq!(returned, start.wrapping_byte_add(to));
             }
         }
     }
