@@ -43,6 +43,8 @@ fn a_node_ends_when_a_sync_fails_and_has_everything_when_it_is_back() {
     nodes.done(&["add", "5"]);
     nodes.settle();
     let broken = (nodes.leader() + 1) % 3;
+    // A follower applies entries before its disk has them, and the next sync must be that of the log.
+    nodes.until(broken, "durable", |status| status["durable"] == status["log"]["last"]);
     let Some(mut strace) = inject(nodes[broken].id(), "error=EIO") else { return };
     nodes.done(&["add", "10"]);
     let node = &mut nodes[broken];
