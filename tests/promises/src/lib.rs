@@ -1,5 +1,8 @@
-//! The examples of the packages' readmes, as users copy them. All else here are tests: `README.md` says which, and
-//! what may never be edited.
+//! What the tests of this package share. Its doc tests compile the examples of today's readmes.
+
+mod chip;
+
+pub use chip::Chip;
 
 macro_rules! readmes {
     ($($name:ident $path:literal)*) => {
