@@ -122,7 +122,6 @@ class Cluster:
         self.servers = [Server(self.host, node, None) for node in (1, 2)]
         self.options: Sequence[str] = ()
         self.key_file: Path | None = None
-        self.programs: dict[int, str] = {}
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
 
     def form(self, *options: str, tls: ssl.SSLContext | None = None, token: str = "") -> list[Server]:
@@ -147,9 +146,8 @@ class Cluster:
     def address(self, node: int) -> str:
         return f"{self.host}:{21000 + node}"
 
-    def program(self, node: int = 0) -> list[str]:
-        program = self.programs.get(node, PROGRAM)
-        return [program, "--key-file", str(self.key_file)] if self.key_file else [program]
+    def program(self) -> list[str]:
+        return [PROGRAM, "--key-file", str(self.key_file)] if self.key_file else [PROGRAM]
 
     def run(self, *arguments: str | Path) -> str:
         """Runs one of the program's commands, which must succeed, and returns its output."""
@@ -169,11 +167,8 @@ class Cluster:
         # Longer timeouts than the default, so that a loaded machine causes no elections.
         common = f"node --no-console --log info --heartbeat 50ms --election 700ms..1s --id {node}"
         role = ["--witness"] if node == WITNESS else ["--etcd", f"{self.host}:{21100 + node}", *self.options]
-        if node in self.programs and node != WITNESS:
-            # Earlier releases are built without the API.
-            role = []
         place = ["--listen", self.address(node), "--data-dir", f"{self.folder}/{node}"]
-        return [*self.program(node), *common.split(), *membership, *place, *role]
+        return [*self.program(), *common.split(), *membership, *place, *role]
 
     def start(self, node: int, membership: Sequence[str] | None = None) -> None:
         with open(self.folder / f"{node}.log", "ab") as log:

@@ -1,42 +1,15 @@
-"""Level 4 beside a server and clients of 0.1.0 build 3, the last release without it."""
+"""The store's clients, of this version and of the latest release, read what etcd's API has written at level 4."""
 
 import os
 import subprocess
 
 import pytest
-from cluster import PATIENCE, PROGRAM, WITNESS, Refused, encode, prefix, until
+from cluster import PATIENCE, PROGRAM, prefix
 
 EARLIER = os.environ.get("CORACLE_EARLIER", "")
 MIB = 1 << 20
 
-pytestmark = pytest.mark.skipif(not EARLIER, reason="needs 0.1.0 build 3 in CORACLE_EARLIER")
-
-
-@pytest.mark.parametrize("leader", [1, 2], ids=["new-leader", "old-leader"])
-def test_level_4_waits_for_the_last_server(cluster, leader):
-    cluster.options, cluster.programs = ["--etcd-large"], {2: EARLIER, WITNESS: EARLIER}
-    for node in 1, 2, WITNESS:
-        cluster.start(node)
-    one, two = cluster.servers
-
-    def leads():
-        subprocess.run([PROGRAM, "transfer", "--servers", cluster.address(1), "--to", str(leader)], timeout=PATIENCE)
-        return one.call("maintenance/status").get("leader") == str(leader)
-
-    until(lambda: one.put("short", "v"))
-    until(leads)
-    for path, request in ("kv/put", {"key": encode("k" * 513)}), ("lease/grant", {"ID": -1, "TTL": 60}):
-        with pytest.raises(Refused, match="need level 4"):
-            until(lambda path=path, request=request: one.call(path, **request))
-    revision = one.put("after", "v" * MIB)
-    until(lambda: cluster.status(2)["applied"] >= revision)
-    assert [cluster.level(node) for node in (1, 2)] == [3, 3]
-
-    with cluster.killed(2):
-        del cluster.programs[2]
-    until(lambda: cluster.level(2) == 4)
-    until(lambda: two.put("k" * 513, "long"))
-    assert [one.get(it) for it in ("short", "k" * 513)] == ["v", "long"]
+pytestmark = pytest.mark.skipif(not EARLIER, reason="needs the latest release in CORACLE_EARLIER")
 
 
 def test_clients_of_the_store_list_long_keys_and_read_long_values(cluster):

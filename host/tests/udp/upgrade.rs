@@ -1,8 +1,9 @@
-//! A rolling upgrade under client load, while leaders are killed: nodes of an earlier version are
+//! A rolling upgrade under client load, while leaders are killed: nodes of the latest release are
 //! replaced one by one, and one of them is rolled back.
 
-mod latest;
-mod older;
+#[cfg(all(feature = "service", linux))]
+mod agents;
+mod sessions;
 
 use std::time::Duration;
 
@@ -11,11 +12,25 @@ use coracle_udp::Stopwatch;
 
 use crate::book::{Book, Until};
 use crate::kit::relayed::{NODES, Relayed};
-use crate::kit::{CORACLE, Cluster, Ended, Process, STEADY, eventually, run};
+use crate::kit::{CORACLE, Cluster, Process, STEADY, eventually, run};
+
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade"]
+fn an_upgrade_loses_no_command_and_leaves_a_leader() {
+    upgrade(1, &[]);
+}
+
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade"]
+fn an_upgrade_under_a_lease_gives_no_old_answer() {
+    upgrade(2, &["--lease", "--clock-drift", "1%"]);
+}
 
 /// Two servers and a witness. Each of them is replaced, and after that each server is gone for a while.
-fn replace_beside_a_witness(release: &str) {
-    let earlier = program_of(release);
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade"]
+fn a_witness_and_servers_of_two_versions_stand_in_for_each_other() {
+    let earlier = earlier();
     let mut team = Cluster::of(3).durable().witness().no_console();
     // A leader relies on a server again once it has nearly caught up.
     let await_whole = |team: &Cluster| {
@@ -46,8 +61,10 @@ fn replace_beside_a_witness(release: &str) {
 }
 
 /// The nodes store nothing, so each mix of versions is a new epoch. The versions take turns in opening its locks.
-fn take_turns_holding(release: &str) {
-    let earlier = program_of(release);
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade"]
+fn holders_of_two_versions_take_turns_with_growing_tokens() {
+    let earlier = earlier();
     let (old, new) = (earlier.as_str(), CORACLE);
     let folder = tempfile::TempDir::new().unwrap();
     let path = folder.path().to_str().unwrap();
@@ -86,8 +103,10 @@ fn take_turns_holding(release: &str) {
 }
 
 /// Level 3 and long commands are in both versions, so nothing waits for the last upgrade.
-fn mix_leases_and_long_transactions(release: &str) {
-    let earlier = program_of(release);
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade"]
+fn leases_and_long_transactions_work_in_every_mix_and_after_a_rollback() {
+    let earlier = earlier();
     let mut trio = Cluster::of(3).durable().no_console();
     NODES.iter().for_each(|place| trio.start_as(*place, &earlier));
     let lease = trio.done(&["lease", "grant", "1h"]);
@@ -113,8 +132,10 @@ fn mix_leases_and_long_transactions(release: &str) {
 }
 
 /// Each version reads the other's long log, and catches up from the other's snapshot.
-fn upgrade_a_large_store(release: &str) {
-    let earlier = program_of(release);
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade"]
+fn a_large_store_is_upgraded_and_rolled_back() {
+    let earlier = earlier();
     let mut trio =
         Cluster::of(3).durable().no_console().with(&["--log-bytes", "1MiB", "--log", "info"]);
     NODES.iter().for_each(|place| trio.start_as(*place, &earlier));
@@ -136,8 +157,10 @@ fn upgrade_a_large_store(release: &str) {
 }
 
 /// An earlier follower catches up from the log on its leader's disk.
-fn catch_up_from_disk(release: &str) {
-    let earlier = program_of(release);
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade"]
+fn an_earlier_follower_catches_up_from_the_log_on_its_leaders_disk() {
+    let earlier = earlier();
     // With frequent elections, as on busy cores, the follower can end up needing a snapshot.
     let options = [&["--log-bytes", "1MiB", "--log", "info"], STEADY].concat();
     let mut trio = Cluster::of(3).durable().no_console().with(&options);
@@ -180,28 +203,34 @@ fn restart(trio: &mut Cluster, place: usize, program: &str) {
     trio.until(place, "ready", |status| status["condition"] == "ready");
 }
 
-/// Runs node 3 of three with an earlier release, and returns the result of `health`.
-fn health_beside(release: &str, version: &str) -> Ended {
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade"]
+fn health_shows_the_versions_and_stays_ok() {
+    let earlier = earlier();
+    let printed = Process::start_program(&earlier, &["--version"]).line();
+    let version = printed.split(' ').nth(1).unwrap();
     let mut trio = Cluster::of(3).no_console();
     trio.start(0);
     trio.start(1);
-    trio.start_as(2, &program_of(release));
+    trio.start_as(2, &earlier);
     trio.done(&["add", "1"]);
     let versions = format!(" {VERSION} on nodes 1 and 2; {version} on node 3\n");
     let status = run(&["status", "--server", &trio.server(0)]).success();
     assert!(status.contains(&versions), "{status}");
-    let health = run(&["health", "--servers", &trio.servers()]);
-    assert!(health.output.contains(&versions), "{health:?}");
-    health
+    for program in [CORACLE, &earlier] {
+        let mut health = Process::start_program(program, &["health", "--servers", &trio.servers()]);
+        let (is_ok, output) = (health.status().success(), health.rest());
+        assert!(is_ok && output.contains(&versions), "{program}: {output}");
+    }
 }
 
-/// The program that `tests/run` has built from this commit.
-fn program_of(release: &str) -> String {
-    std::env::var(format!("CORACLE_{release}")).expect("the program of an earlier release")
+/// The program of the latest release, which `tests/run` has built.
+fn earlier() -> String {
+    std::env::var("CORACLE_EARLIER").expect("run by tests/run")
 }
 
-fn upgrade(seed: u64, release: &str, more: &[&str]) {
-    let earlier = program_of(release);
+fn upgrade(seed: u64, more: &[&str]) {
+    let earlier = earlier();
     let folder = tempfile::TempDir::new().unwrap();
     let arguments = |place: usize| {
         // Short logs, so that there are snapshots of both versions too.

@@ -3,7 +3,7 @@
 
 mapfile -t RELEASES < <(sed -n 's/^| .\([0-9a-f]\{7,\}\). |.*/\1/p' tests/promises/README.md)
 [ ${#RELEASES[@]} -gt 0 ] || fail 'tests/promises/README.md lists no release'
-readonly LATEST=${RELEASES[-1]} OLDER=("${RELEASES[@]:0:${#RELEASES[@]}-1}")
+readonly LATEST=${RELEASES[-1]}
 
 has_commit() {
     git cat-file -e "$1^{commit}" 2>/dev/null
@@ -32,24 +32,21 @@ build_release() {
     mv "$program.new" "$program"
 }
 
-# Builds a member of a service with a release, and exports its path as CORACLE_SERVICE_<commit>.
-build_earlier_service() {
-    local commit=$1 source="$work/service-$1" program
-    has_commit "$commit" || skip "the history here lacks commit $commit"
-    program=$(realpath -m "$work/earlier-service-$commit")
-    export "CORACLE_SERVICE_$commit=$program"
+# Builds the program of the latest release, and exports its path as CORACLE_EARLIER.
+build_latest() {
+    build_release "$LATEST"
+    CORACLE_EARLIER=$(printenv "CORACLE_$LATEST")
+    export CORACLE_EARLIER
+}
+
+# Builds a member with the libraries of the latest release, and exports its path as CORACLE_EARLIER_MEMBER.
+build_latest_member() {
+    local source="$work/member"
     mkdir -p "$source/host/server/src/bin"
-    git archive "$commit" | tar --extract --touch --directory "$source"
+    git archive "$LATEST" | tar --extract --touch --directory "$source"
     cp -r host/server/tests/server/service/earlier "$source/host/server/src/bin"
     local -x CARGO_BUILD_BUILD_DIR CARGO_TARGET_DIR=$source/target CARGO_PROFILE_DEV_DEBUG=0
     CARGO_BUILD_BUILD_DIR=$(realpath -m "$target_dir")
     (cd "$source" && aside cargo build "${UNOPTIMISED[@]}" --quiet -p coracle-server --bin earlier)
-    cp "$source/target/debug/earlier" "$program"
-}
-
-# Runs and counts the mixed clusters of the program and of services that match these filters.
-run_upgrades() {
-    build_suites
-    { grep -E '/udp-[0-9a-f]+ host$' "$GATE_SUITES" && build_tests --test server; } >"$work/chosen"
-    count run_tests "$work/chosen" --ignored "$@"
+    export CORACLE_EARLIER_MEMBER=$source/target/debug/earlier
 }

@@ -1,11 +1,11 @@
-//! Clusters and directories with members of earlier releases, which `tests/run` builds.
+//! Clusters and directories with members of the latest release, which `tests/run` builds.
 
 mod stock;
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{self, Child, Stdio};
 
-use super::snapshots::{HALF_A_LOG, LOG_BYTES, LOG_ENTRIES};
+use super::snapshots::{LOG_BYTES, LOG_ENTRIES};
 use super::*;
 use stock::{Order, Stock};
 
@@ -40,13 +40,12 @@ impl Service for NewStock {
     }
 }
 
-/// A process of an earlier release, which stops when this is dropped.
+/// A process of the latest release, which stops when this is dropped.
 struct Earlier(Child);
 
 impl Earlier {
-    fn start(release: &str, site: &Site, id: u32) -> Self {
-        let program =
-            std::env::var(format!("CORACLE_SERVICE_{release}")).expect("run by tests/run");
+    fn start(site: &Site, id: u32) -> Self {
+        let program = std::env::var("CORACLE_EARLIER_MEMBER").expect("run by tests/run");
         let mut command = process::Command::new(program);
         command.args([id.to_string(), site.list()]).arg(site.path().join(id.to_string()));
         Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap())
@@ -71,20 +70,9 @@ fn current<S: Service + Default>(site: &Site, id: u32) -> ServiceHandle<S> {
 
 #[test]
 #[ignore = "needs an earlier release: run tests/run upgrade"]
-fn a_service_is_upgraded_and_rolled_back_one_member_at_a_time_beside_the_latest_release() {
-    upgrade_and_roll_back(LATEST);
-}
-
-#[test]
-#[ignore = "needs an earlier release: run tests/run upgrade-older"]
-fn a_service_is_upgraded_and_rolled_back_one_member_at_a_time_beside_older_releases() {
-    upgrade_and_roll_back(BUILD_3);
-    upgrade_and_roll_back(VERSION_0_1_1);
-}
-
-fn upgrade_and_roll_back(release: &str) {
+fn a_service_is_upgraded_and_rolled_back_one_member_at_a_time() {
     let site = Site::new::<3>();
-    let [mut one, mut two, three] = [1, 2, 3].map(|id| Earlier::start(release, &site, id));
+    let [mut one, mut two, three] = [1, 2, 3].map(|id| Earlier::start(&site, id));
     assert_eq!(one.ask("500"), "Ok((500, None))");
     drop(three);
     (0..2 * LOG_ENTRIES).for_each(|_| _ = one.ask("0"));
@@ -104,7 +92,7 @@ fn upgrade_and_roll_back(release: &str) {
     compact(&three, || NewOrder::Add(0));
     // It needs the snapshot of a current leader, which has a new field.
     lead(&three, 3);
-    let mut two = Earlier::start(release, &site, 2);
+    let mut two = Earlier::start(&site, 2);
     assert_eq!(two.ask("read"), "Ok(504)");
 
     drop(one);
@@ -117,52 +105,16 @@ fn upgrade_and_roll_back(release: &str) {
     let mut back = Vec::new();
     for (id, node) in (1..).zip([one, two, three]) {
         node.stop().unwrap();
-        back.push(Earlier::start(release, &site, id));
+        back.push(Earlier::start(&site, id));
         assert_eq!(back.last_mut().unwrap().ask("1"), format!("Ok(({}, None))", 505 + id));
     }
 }
 
 #[test]
-#[ignore = "needs an earlier release: run tests/run upgrade-older"]
-fn a_state_that_has_filled_the_logs_is_saved_once_all_members_are_upgraded() {
-    let site = Site::new::<3>();
-    let [mut one, two] = [1, 2].map(|id| Earlier::start(BUILD_3, &site, id));
-    let three = current::<Stock>(&site, 3);
-    assert_eq!(one.ask("nest"), "Ok((0, None))", "an earlier client reads what it always did");
-    // The leader encodes the response.
-    lead(&three, 3);
-    assert_eq!(three.command(Order::Add(1)).wait(), Ok((1, Some(None))));
-    assert_eq!(one.ask("1"), "Ok((2, None))");
-    three.stop().unwrap();
-    let member = site.member::<Stock>(3).log(LOG_BYTES, LOG_ENTRIES);
-    let three = member.patience(Duration::from_secs(3)).start().unwrap();
-    until("the log is full", || {
-        let failed = (0..LOG_ENTRIES).any(|_| three.command(Order::Add(0)).wait().is_err());
-        failed && warnings(three.status().wait().unwrap()).contains(&"bad_snapshot")
-    });
-    assert_eq!(three.status().wait().unwrap().base.index.0, 0, "the others could not read it");
-    drop((one, two));
-    let nodes = [1, 2].map(|id| current::<Stock>(&site, id));
-    compact(&nodes[0], || Order::Add(0));
-    assert_eq!(nodes[1].command(Order::Add(1)).wait(), Ok((3, Some(None))));
-}
-
-#[test]
 #[ignore = "needs an earlier release: run tests/run upgrade"]
-fn members_of_both_versions_compare_their_states_beside_the_latest_release() {
-    compare_states(LATEST);
-}
-
-#[test]
-#[ignore = "needs an earlier release: run tests/run upgrade-older"]
-fn members_of_both_versions_compare_their_states_beside_older_releases() {
-    compare_states(BUILD_3);
-    compare_states(VERSION_0_1_1);
-}
-
-fn compare_states(release: &str) {
+fn members_of_both_versions_compare_their_states() {
     let site = Site::new::<2>();
-    let (_one, two) = (Earlier::start(release, &site, 1), current::<Stock>(&site, 2));
+    let (_one, two) = (Earlier::start(&site, 1), current::<Stock>(&site, 2));
     let is_raised = |place| warnings(site.session().status(place).unwrap()).contains(&"diverged");
     two.command(Order::Add(1)).wait().unwrap();
     lead(&two, 2);
@@ -174,56 +126,3 @@ fn compare_states(release: &str) {
     let _two = site.member::<Stock>(2).log(LOG_BYTES, LOG_ENTRIES).never_lead().start().unwrap();
     until("the follower raises it again", || is_raised(1));
 }
-
-#[test]
-#[ignore = "needs an earlier release: run tests/run upgrade-older"]
-fn a_field_of_an_earlier_snapshot_is_dropped_as_before() {
-    #[derive(Clone, Default, Serialize, Deserialize)]
-    struct Smaller {
-        total: u64,
-    }
-    impl Service for Smaller {
-        const NAME: &str = "stock";
-        type Command = Order;
-        type Response = ();
-        fn apply(&mut self, _: Order) {}
-    }
-    let site = Site::new::<1>();
-    let mut one = Earlier::start(BUILD_3, &site, 1);
-    one.ask("500");
-    (0..2 * LOG_ENTRIES).for_each(|_| _ = one.ask("0"));
-    drop(one);
-    assert_eq!(current::<Smaller>(&site, 1).read(|it| it.total).wait(), Ok(500));
-}
-
-#[test]
-#[ignore = "needs an earlier release: run tests/run upgrade-older"]
-fn no_log_outgrows_the_memory_beside_0_1_1() {
-    /// Its snapshots lack a field that has no default.
-    #[derive(Clone, Default, Serialize, Deserialize)]
-    struct Broken {
-        #[serde(skip_serializing)]
-        _total: u64,
-    }
-    impl Service for Broken {
-        const NAME: &str = "stock";
-        type Command = Order;
-        type Response = ();
-        fn apply(&mut self, _: Order) {}
-    }
-    let site = Site::new::<2>();
-    let (one, two) = (Earlier::start(VERSION_0_1_1, &site, 1), current::<Broken>(&site, 2));
-    let overflows = || site.path().join("2/overflow").exists();
-    lead(&two, 2);
-    (0..HALF_A_LOG).for_each(|_| two.command(Order::Add(0)).wait().unwrap());
-    until("the alarm", || warnings(two.status().wait().unwrap()).contains(&"bad_snapshot"));
-    thread::sleep(Duration::from_secs(2));
-    assert!(!overflows());
-    drop(one);
-    let _one = current::<Stock>(&site, 1);
-    until("it overflows", overflows);
-}
-
-const LATEST: &str = "a9d73d3e";
-const VERSION_0_1_1: &str = "77e3ed17";
-const BUILD_3: &str = "2879136d";

@@ -1,4 +1,4 @@
-//! A member that `tests/run` builds against an earlier release. It answers each line of its input.
+//! A member that `tests/run` builds against the latest release. It answers each line of its input.
 
 mod stock;
 
@@ -17,7 +17,6 @@ fn main() {
     for line in std::io::stdin().lines() {
         match line.unwrap().as_str() {
             "read" => println!("{:?}", node.read(|stock| stock.total).wait()),
-            "nest" => println!("{:?}", node.command(Order::Nest).wait()),
             more => println!("{:?}", node.command(Order::Add(more.parse().unwrap())).wait()),
         }
     }

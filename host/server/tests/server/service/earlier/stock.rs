@@ -1,4 +1,4 @@
-//! The service that members of earlier releases run.
+//! The service that members of both versions run.
 
 use coracle_server::Service;
 use serde::{Deserialize, Serialize};
@@ -12,8 +12,6 @@ pub struct Stock {
 #[derive(Serialize, Deserialize)]
 pub enum Order {
     Add(u16),
-    /// Stores `Some(None)`.
-    Nest,
     /// Adds a number that depends on the version of coracle.
     Skew,
 }
@@ -26,7 +24,6 @@ impl Service for Stock {
     fn apply(&mut self, order: Order) -> Self::Response {
         match order {
             Order::Add(more) => self.total += u64::from(more),
-            Order::Nest => self.nested = Some(None),
             Order::Skew => {
                 self.total += env!("CARGO_PKG_VERSION").bytes().map(u64::from).sum::<u64>();
             }
