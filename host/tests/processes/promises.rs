@@ -7,6 +7,8 @@ mod answers;
 mod board;
 #[cfg(feature = "http")]
 mod certificates;
+#[cfg(linux)]
+mod joining;
 #[cfg(all(feature = "service", linux))]
 mod machines;
 #[cfg(all(feature = "service", linux))]
@@ -49,6 +51,15 @@ fn unpacked(archive: &Path, name: &str) -> Folder {
         Command::new("tar").args(["-xzf", archive.to_str().unwrap(), "-C", folder.path()]).status();
     assert!(unpacked.unwrap().success(), "{name}");
     folder
+}
+
+/// Waits for other tests that use the recorded ports, and may share the network.
+#[cfg(linux)]
+fn lock_recorded_ports() -> fs::File {
+    let name = format!("coracle-test-machines-{}", rustix::process::geteuid().as_raw());
+    let lock = fs::File::create(std::env::temp_dir().join(name)).unwrap();
+    lock.lock().unwrap();
+    lock
 }
 
 /// Whether a key is listed with the version and value that it had.

@@ -95,18 +95,28 @@ typedef struct coracle_options {
  *
  * If write or erase returns nonzero, the node stops. A ring skips a worn page only if they return
  * zero and the page reads back wrong. So when the chip reports a failure, wait until it is idle
- * and read the range: return zero if it differs from what was asked, and nonzero otherwise. */
+ * and read the range: return zero if it differs from what was asked or cannot be read, and nonzero
+ * otherwise.
+ *
+ * Erased flash must read as 0xff, without an error. The buffers of read and write are aligned to 8
+ * bytes; with smaller words, those of write are aligned to one word. */
 typedef struct coracle_flash {
     size_t size; /* set by coracle_flash_default() */
 
     void *context; /* the first argument of the functions below */
     int (*read)(void *context, uint32_t from, void *into, size_t length);
-    /* Writes whole words of CORACLE_FLASH_WORD_BYTES. A word is written once per erase, and
-     * possibly a second time with zeros. No write crosses a multiple of 256 bytes, the program
-     * page of SPI NOR flash. */
+    /* Writes whole words of CORACLE_FLASH_WORD_BYTES. No write crosses a multiple of 256 bytes,
+     * the program page of SPI NOR flash.
+     *
+     * A word is written once per erase, even across power losses, with one exception that takes two
+     * faults. The mark that retires a log or a witness's page is written again, with zeros, if a
+     * power loss has disturbed it but left it reading as 0xff, and a later start cannot read the
+     * newer log or page. If the chip refuses that write or spoils the word's ECC, return as for a
+     * worn page: a member then erases the mark's page instead, and a witness must be started again. */
     int (*write)(void *context, uint32_t at, const void *bytes, size_t length);
     /* Erases whole pages of CORACLE_FLASH_PAGE_BYTES to 0xff, and nothing else. So build the
-     * library with the size of the chip's largest sector in this range. */
+     * library with the size of the chip's largest sector in this range. A running member erases
+     * one page per turn of your loop: set `heartbeat` to at least the time that this takes. */
     int (*erase)(void *context, uint32_t from, uint32_t length);
 
     /* Two logs and two snapshot areas, starting at `offset`. All are whole pages. An area must
@@ -213,7 +223,8 @@ static inline int coracle_poll(coracle_node *node, void *buffer, size_t size, co
     return coracle_poll_into(node, buffer, size, event, sizeof *event);
 }
 
-/* The time until the next timer, or UINT64_MAX if none is running. */
+/* The time until the next timer, or UINT64_MAX if none is running. It is 1 while the node has
+ * pages to erase: each erase waits for a later time from coracle_tell_time(). */
 uint64_t coracle_next_timeout(coracle_node *node);
 
 /* ---- Commands and reads ---- */

@@ -1,7 +1,7 @@
 //! Two servers and a witness as `init`, `join` and `service add` of a release have set them up.
 //! They run at their recorded ports, which no other test gets.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::UdpSocket;
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use serde_json::Value;
 use toml::Table;
 
 use super::answers::replay;
-use super::{kept, unpacked};
+use super::{kept, lock_recorded_ports, unpacked};
 use crate::kit::machine::{Machine, succeeded};
 use crate::kit::{
     Ended, Folder, PATIENCE, Process, client, eventually, free_port, loopback, run_in,
@@ -130,14 +130,6 @@ fn the_rotation_ends(machines: &[Machine], folder: &Folder) {
         machine.done(&["key", "retire", names.split_whitespace().nth(3).unwrap()]);
     }
     assert!(eventually(|| !is_accepted("previous.key", "1s")));
-}
-
-/// Waits for other tests that use the recorded ports, and may share the network.
-pub fn lock_recorded_ports() -> File {
-    let name = format!("coracle-test-machines-{}", rustix::process::geteuid().as_raw());
-    let lock = File::create(std::env::temp_dir().join(name)).unwrap();
-    lock.lock().unwrap();
-    lock
 }
 
 /// Moves a machine's files into a folder of its own, which changes the path of its data.

@@ -1,10 +1,11 @@
-//! Machine b, on which a release has restored the backup of machine a with a new key.
+//! Machines on which a release has restored a backup with a new key, or has recovered.
 
 use std::fs;
+use std::net::UdpSocket;
 use std::path::Path;
 
-use super::machines::{lock_recorded_ports, machine};
-use super::{kept, unpacked};
+use super::machines::machine;
+use super::{kept, lock_recorded_ports, unpacked};
 use crate::kit::eventually;
 
 #[test]
@@ -48,6 +49,26 @@ fn the_next_restore_continues_above(archive: &Path) {
     b.done(&["restore", "--force", &folder.join("backup")]);
     b.start();
     assert!(eventually(|| b.json(&["status"])["durable"].as_u64() > Some(reached)));
+}
+
+#[test]
+fn a_machine_that_a_release_has_recovered_asks_its_former_peer_before_the_next_recovery() {
+    let _ports = lock_recorded_ports();
+    for archive in kept("recovered", ".tar.gz") {
+        for remembers in [true, false] {
+            let folder = unpacked(&archive, "former");
+            let [mut a, b] = ["a", "b"].map(|name| machine(&folder, name));
+            if !remembers {
+                fs::remove_file(a.path("data/.former")).unwrap();
+            }
+            let peer = UdpSocket::bind(&b.address).unwrap();
+            peer.set_nonblocking(true).unwrap();
+            a.done(&["recover", "--yes"]);
+            assert_eq!(peer.recv(&mut [0; 2048]).is_ok(), remembers, "{}", archive.display());
+            a.start();
+            assert_eq!(a.done(&["client", "--timeout", "25s", "--raw", "get", "k"]), "saved");
+        }
+    }
 }
 
 /// The `--after-version` of the recorded restore, which is far above the backup's versions.

@@ -21,21 +21,21 @@ fn a_service_resumes_from_a_directory_of_this_version() {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-struct Jobs {
-    waiting: VecDeque<String>,
+pub struct Jobs {
+    pub waiting: VecDeque<String>,
     running: BTreeMap<u32, String>,
     last: Option<Outcome>,
     finished: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-enum Outcome {
+pub enum Outcome {
     Done,
     Failed { status: i32 },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-enum Command {
+pub enum Command {
     Push { job: String },
     Take(u32),
     Finish(u32, Outcome),

@@ -3,6 +3,7 @@
 //! The tests named `of_this_version` write such data and open it. With `CORACLE_RECORD=COMMIT`,
 //! they also keep it as a sample.
 
+mod database;
 mod definitions;
 mod jobs;
 mod overflow;
@@ -10,3 +11,4 @@ mod quotas;
 mod rings;
 mod samples;
 mod services;
+mod sessions;

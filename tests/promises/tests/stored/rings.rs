@@ -122,8 +122,9 @@ struct Kind {
     worn: &'static [u32],
 }
 
-const KINDS: [Kind; 2] = [
+const KINDS: [Kind; 3] = [
     Kind { ending: ".bin", copies: 3, worn: &[] },
+    Kind { ending: "-single.bin", copies: 1, worn: &[] },
     // In the first log and the first area of the second copy.
     Kind {
         ending: "-worn.bin",
