@@ -1,5 +1,5 @@
-//! Compatibility with earlier versions: their data directories, and their command lines in scripts.
-//! `tests/promises/README.md` has the rules.
+//! The data of every release, and the commands and programs of the manual, as far as they need the
+//! program. `tests/promises/README.md` has the rules.
 
 #[cfg(any(feature = "etcd", all(feature = "service", linux)))]
 mod answers;
@@ -7,10 +7,12 @@ mod answers;
 mod board;
 #[cfg(feature = "http")]
 mod certificates;
+mod commands;
 #[cfg(linux)]
 mod joining;
 #[cfg(all(feature = "service", linux))]
 mod machines;
+mod programs;
 #[cfg(all(feature = "service", linux))]
 mod restored;
 #[cfg(feature = "etcd")]
@@ -27,10 +29,8 @@ use coracle_store::Client;
 use coracle_udp::ports::is_archived;
 use serde_json::{Map, Value};
 
-use crate::examples::{run as run_steps, steps, with_ports};
 use crate::kit::{
-    CALM, Cluster, Folder, PATIENCE, Process, Scratch, client, eventually, free_ports, loopback,
-    run, status,
+    Cluster, Folder, PATIENCE, Process, client, eventually, free_ports, loopback, run, status,
 };
 
 /// The files of one kind, by name.
@@ -188,39 +188,3 @@ fn a_follower_that_a_release_has_halted_stays_halted_until_it_is_recovered() {
         assert!(eventually(|| value() == "k = acknowledged\n"), "{}", value());
     }
 }
-
-#[test]
-fn command_lines_of_earlier_versions_do_and_print_the_same() {
-    thread::scope(|scope| {
-        for page in kept("commands", ".md") {
-            scope.spawn(move || does_and_prints_the_same(&page));
-        }
-    });
-}
-
-fn does_and_prints_the_same(page: &Path) {
-    let names = ["50051", "50052", "50053", "50059", "8001", "8002"];
-    let name = page.file_stem().unwrap().to_str().unwrap();
-    let ports: [u16; 6] = free_ports();
-    let (nodes, folder) = (Scratch::new(name, ""), Folder::new(&format!("promise-{name}")));
-    let text = with_ports(&fs::read_to_string(page).unwrap(), &names, ports.into_iter());
-    let text = text.replace("nodes.txt", nodes.path()).replace("/var/lib/coracle", folder.path());
-    // This node is expected to lead throughout.
-    let leader = format!("3=127.0.0.1:{} --data-dir {}/1", ports[2], folder.path());
-    let text = text.replace(&leader, &format!("{leader} {}", CALM.join(" ")));
-    // This witness is expected to keep its leader, so it gets the election timeout of its servers.
-    let witness = format!("node --config-file {}/w/coracle.toml", folder.path());
-    let text = text.replace(&witness, &format!("{witness} --election 1500ms..2s"));
-    // This lock is expected to last, but a busy machine can take seconds to start its command.
-    let text = text.replace("--ttl 3s --on-gain", "--ttl 10s --on-gain");
-    // A transfer to the leader is refused, and any node may have been elected first.
-    let transfer = "$ coracle transfer --to 2;";
-    let away = format!("$ {UNTIL_THE_FIRST_LEADS}\n{transfer}");
-    let steps = steps(&text.replace(transfer, &away));
-    assert!(steps.len() > 10, "{steps:#?}");
-    run_steps(&steps);
-}
-
-/// Matches "node 1 leads" and "node 1 leads already". A node that is still catching up is refused.
-const UNTIL_THE_FIRST_LEADS: &str = "for try in $(seq 100); do \
-    coracle transfer --to 1 2>&1 | grep 'node 1 leads' > /dev/null && break; sleep 0.1; done";

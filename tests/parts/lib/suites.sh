@@ -6,8 +6,8 @@
 readonly WAITING=' (host|host/(http|server|store)|tests/promises)$'
 # The suites of the gate, as cargo selects them and as the lists name them. `product` is only there to make
 # cargo build that simulator's program.
-readonly GATE_TARGETS=(--test={processes,udp,protocol,storage,stored,product})
-readonly GATE='/(processes|udp|protocol|stored)-[0-9a-f]+ | core/flash$'
+readonly GATE_TARGETS=(--test={processes,udp,protocol,storage,stored,manual,product})
+readonly GATE='/(processes|udp|protocol|stored|manual)-[0-9a-f]+ | core/flash$'
 # Ends a suite that hangs. The tests that were still running have been named by then.
 readonly DEADLINE=(timeout --foreground --verbose 30m)
 # Gives each test a network namespace and a deadline.

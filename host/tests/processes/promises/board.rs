@@ -25,7 +25,7 @@ use crate::kit::terminal::Pty;
 
 #[test]
 #[ignore = "needs root: run tests/run board-commands"]
-fn board_commands_of_releases_do_and_print_the_same() {
+fn board_commands_of_the_manual_do_and_print_the_same() {
     for page in kept("board-commands", ".md") {
         let namespace = Namespace::new("board");
         for last in 1..=4 {
