@@ -6,7 +6,7 @@
 #
 # In your own project, add_subdirectory() on this folder also provides the target coracle::coracle.
 cmake_minimum_required(VERSION 3.16)
-project(coracle VERSION 0.1.3 LANGUAGES NONE)
+project(coracle VERSION 0.2.0 LANGUAGES NONE)
 
 # Creating a cache entry would discard a parent project's variable of that name (policy CMP0126).
 function(coracle_setting name default description)
@@ -105,7 +105,7 @@ install(FILES ${library} DESTINATION lib)
 install(FILES ${include_dir}/coracle.h ${include_dir}/coracle_build.h DESTINATION include)
 include(CMakePackageConfigHelpers)
 write_basic_package_version_file(coracle-config-version.cmake
-    COMPATIBILITY SameMinorVersion ARCH_INDEPENDENT)
+    COMPATIBILITY SameMajorVersion ARCH_INDEPENDENT)
 install(FILES cmake/coracle-config.cmake ${CMAKE_CURRENT_BINARY_DIR}/coracle-config-version.cmake
     DESTINATION lib/cmake/coracle)
 configure_file(cmake/coracle.pc.in coracle.pc @ONLY)
