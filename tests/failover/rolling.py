@@ -1,4 +1,4 @@
-"""Upgrades a busy cluster from an earlier release's package, one machine at a time, and rolls it back."""
+"""Upgrades a busy cluster from the latest release's package, one machine at a time, and rolls it back."""
 
 import concurrent.futures
 import contextlib
@@ -16,7 +16,7 @@ from shop import EARLIER, PACKAGE, RESOURCES, Shop, done, name, processes
 VALUE_BYTES = 6000
 # One transaction sets this many keys.
 BLOCK_KEYS = 50
-# Seconds between transactions. At full speed, a server may never catch up with a leader of 0.1.1.
+# Seconds between transactions.
 PAUSE = 0.15
 
 
@@ -40,7 +40,6 @@ class Writer:
         # The other keys are overwritten in the next lap, which would hide a lost write.
         self.machine.write("/root/txn", "".join(lines) + f"set done/{self.written} yes\n")
         began = time.monotonic()
-        # A leader of 0.1.1 stalls its clients while a server catches up.
         ran = self.machine.run("sh", "-c", "/root/coracle client --timeout 60s txn </root/txn", seconds=90)
         want(ran.returncode == 0, f"a write has failed at {time.strftime('%T')}: {ran.stderr}")
         self.longest_wait = max(self.longest_wait, time.monotonic() - began)
