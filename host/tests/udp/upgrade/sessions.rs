@@ -5,10 +5,21 @@ use coracle::NodeId;
 use super::*;
 use crate::kit::relayed::relay_id;
 
-/// A current leader renews the sessions of idle clients with duplicates that carry a stand-in.
 #[test]
 #[ignore = "needs an earlier release: run tests/run upgrade"]
-fn an_earlier_node_keeps_a_renewed_session_and_executes_no_duplicate() {
+fn an_earlier_node_keeps_an_idle_session_beside_a_current_leader() {
+    keeps_an_idle_session(CORACLE, &earlier());
+}
+
+/// That leader renews the session with duplicates that carry a stand-in.
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade"]
+fn a_current_node_keeps_an_idle_session_beside_an_earlier_leader() {
+    keeps_an_idle_session(&earlier(), CORACLE);
+}
+
+/// Two nodes run the `first` program, and the one that leads at the end runs the `second`.
+fn keeps_an_idle_session(first: &str, second: &str) {
     let folder = tempfile::TempDir::new().unwrap();
     let arguments = |place: usize| {
         let data = folder.path().join(place.to_string());
@@ -16,8 +27,7 @@ fn an_earlier_node_keeps_a_renewed_session_and_executes_no_duplicate() {
         own.iter().chain(STEADY).map(|argument| (*argument).to_owned()).collect()
     };
     let mut cluster = Relayed::lay(1, 3, 3, 1, Faults::default(), arguments);
-    let earlier = earlier();
-    for (place, program) in [CORACLE, CORACLE, &earlier].into_iter().enumerate() {
+    for (place, program) in [first, first, second].into_iter().enumerate() {
         cluster.start_again_as(place, program);
     }
     let hand_to = |cluster: &Relayed, place: usize| {
@@ -35,7 +45,7 @@ fn an_earlier_node_keeps_a_renewed_session_and_executes_no_duplicate() {
         cluster.nodes[1].send("add 1");
         assert!(eventually(|| cluster.client_of(2).integer(SOON) == Ok(sum.into())), "{sum}");
         cluster.kill(&[1]);
-        cluster.start_again(1);
+        cluster.start_again_as(1, first);
     }
     assert!(cluster.status_of(2).counters.sessions_evicted >= 5);
 

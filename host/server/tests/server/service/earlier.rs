@@ -1,5 +1,6 @@
 //! Clusters and directories with members of the latest release, which `tests/run` builds.
 
+mod ledger;
 mod stock;
 
 use std::io::{BufRead, BufReader, Write};
@@ -7,6 +8,7 @@ use std::process::{self, Child, Stdio};
 
 use super::snapshots::{LOG_BYTES, LOG_ENTRIES};
 use super::*;
+use ledger::Ledger;
 use stock::{Order, Stock};
 
 /// The next version of `Stock`.
@@ -44,10 +46,10 @@ impl Service for NewStock {
 struct Earlier(Child);
 
 impl Earlier {
-    fn start(site: &Site, id: u32) -> Self {
+    fn start(kind: &str, site: &Site, id: u32) -> Self {
         let program = std::env::var("CORACLE_EARLIER_MEMBER").expect("run by tests/run");
         let mut command = process::Command::new(program);
-        command.args([id.to_string(), site.list()]).arg(site.path().join(id.to_string()));
+        command.args([kind, &id.to_string(), &site.list()]).arg(site.path().join(id.to_string()));
         Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap())
     }
 
@@ -72,7 +74,7 @@ fn current<S: Service + Default>(site: &Site, id: u32) -> ServiceHandle<S> {
 #[ignore = "needs an earlier release: run tests/run upgrade"]
 fn a_service_is_upgraded_and_rolled_back_one_member_at_a_time() {
     let site = Site::new::<3>();
-    let [mut one, mut two, three] = [1, 2, 3].map(|id| Earlier::start(&site, id));
+    let [mut one, mut two, three] = [1, 2, 3].map(|id| Earlier::start("stock", &site, id));
     assert_eq!(one.ask("500"), "Ok((500, None))");
     drop(three);
     (0..2 * LOG_ENTRIES).for_each(|_| _ = one.ask("0"));
@@ -92,7 +94,7 @@ fn a_service_is_upgraded_and_rolled_back_one_member_at_a_time() {
     compact(&three, || NewOrder::Add(0));
     // It needs the snapshot of a current leader, which has a new field.
     lead(&three, 3);
-    let mut two = Earlier::start(&site, 2);
+    let mut two = Earlier::start("stock", &site, 2);
     assert_eq!(two.ask("read"), "Ok(504)");
 
     drop(one);
@@ -105,7 +107,7 @@ fn a_service_is_upgraded_and_rolled_back_one_member_at_a_time() {
     let mut back = Vec::new();
     for (id, node) in (1..).zip([one, two, three]) {
         node.stop().unwrap();
-        back.push(Earlier::start(&site, id));
+        back.push(Earlier::start("stock", &site, id));
         assert_eq!(back.last_mut().unwrap().ask("1"), format!("Ok(({}, None))", 505 + id));
     }
 }
@@ -114,7 +116,7 @@ fn a_service_is_upgraded_and_rolled_back_one_member_at_a_time() {
 #[ignore = "needs an earlier release: run tests/run upgrade"]
 fn members_of_both_versions_compare_their_states() {
     let site = Site::new::<2>();
-    let (_one, two) = (Earlier::start(&site, 1), current::<Stock>(&site, 2));
+    let (_one, two) = (Earlier::start("stock", &site, 1), current::<Stock>(&site, 2));
     let is_raised = |place| warnings(site.session().status(place).unwrap()).contains(&"diverged");
     two.command(Order::Add(1)).wait().unwrap();
     lead(&two, 2);
@@ -125,4 +127,50 @@ fn members_of_both_versions_compare_their_states() {
     two.stop().unwrap();
     let _two = site.member::<Stock>(2).log(LOG_BYTES, LOG_ENTRIES).never_lead().start().unwrap();
     until("the follower raises it again", || is_raised(1));
+}
+
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade"]
+fn a_database_is_upgraded_and_rolled_back_and_each_version_imports_from_the_other() {
+    let site = Site::new::<3>();
+    let directory = |id: u32| site.path().join(id.to_string());
+    let earlier = |id| Earlier::start("ledger", &site, id);
+    let current = |id| {
+        let member = Server::database(Ledger::open).id(id).members(site.list());
+        member.data_dir(directory(id)).log(LOG_BYTES, LOG_ENTRIES).patience(PATIENCE).start()
+    };
+    let [mut one, two, three] = [1, 2, 3].map(earlier);
+    assert_eq!(one.ask("500"), "Ok(500)");
+    (0..2 * LOG_ENTRIES).for_each(|_| _ = one.ask("0"));
+    assert_eq!(one.ask("compact"), "Ok(())");
+    // After a restart, no log reaches back to the first entry.
+    drop((one, two, three));
+    let [mut one, two] = [1, 2].map(earlier);
+    assert_eq!(one.ask("1"), "Ok(501)");
+
+    std::fs::remove_dir_all(directory(3)).unwrap();
+    let three = current(3).unwrap();
+    let read = || three.read().wait().map(|it| (it.total(), it.is_imported));
+    until("it has imported an earlier member's rows", || read() == Ok((501, true)));
+    let leads = || three.view().wait().unwrap().leads();
+    until("it leads", || leads() || three.transfer(Some(3)).wait().is_ok() && leads());
+    assert_eq!(one.ask("1"), "Ok(502)");
+
+    drop(two);
+    std::fs::remove_dir_all(directory(2)).unwrap();
+    let mut two = earlier(2);
+    until("it has imported a current leader's rows", || two.ask("read") == "Ok((502, true))");
+    until("it votes", || {
+        three.view().wait().unwrap().members.iter().all(|it| it.part == coracle::Part::Voter)
+    });
+
+    drop(one);
+    let one = current(1).unwrap();
+    assert_eq!(one.command(1).wait(), Ok(503));
+    let mut back = Vec::new();
+    for (id, node, total) in [(1, one, 504), (3, three, 505)] {
+        node.stop().unwrap();
+        back.push(earlier(id));
+        assert_eq!(back.last_mut().unwrap().ask("1"), format!("Ok({total})"));
+    }
 }
