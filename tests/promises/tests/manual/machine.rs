@@ -64,7 +64,7 @@ fn two_generals_agree_without_the_third() -> Result<(), Box<dyn Error>> {
     assert_eq!(agreed, "dawn");
     until("one leads, and the other follows", || {
         let views = generals.each_ref().map(|general| general.view().unwrap());
-        views.iter().any(|view| view.leads()) && views.iter().any(|view| follows(view.role))
+        views[0].leads() != views[1].leads() && views.iter().any(|view| follows(view.role))
     });
     Ok(())
 }

@@ -262,7 +262,7 @@ fn run<P: Platform<Machine = Number, Address = SocketAddr, Seal = Checksum>>(
                     ));
                 }
                 MachineEvent::Ended(why) => {
-                    terminal.print(format!("the request was not confirmed: {why:?}"))
+                    terminal.print(format!("the request was not confirmed: {why:?}"));
                 }
                 MachineEvent::Applied { .. } | MachineEvent::Send { .. } => {}
             }
