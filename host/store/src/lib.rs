@@ -61,9 +61,6 @@ pub use numbers::DISTANT;
 pub use numbers::{ParseVersionError, Version, lease_id, lease_index};
 pub use watches::Watches;
 
-#[doc(hidden)] // Earlier names.
-pub use self::{EventKind as What, LeaseGuard as Lease, Mutation as Do, Precondition as Is};
-
 /// Generates the same cases in every run, so that failures are reproducible.
 #[cfg(test)]
 fn seeded(cases: u32) -> proptest::prelude::ProptestConfig {

@@ -35,7 +35,7 @@ use crate::{Change, Client, StoreError};
 
 pub use claim::{Claim, ParseClaimError};
 pub use contender::{
-    Contender, Held, LONGEST_HOLD, LockStatus, LossReason, MAX_HOLD, MIN_HOLD, Next, SHORTEST_HOLD,
+    Contender, DEFAULT_HOLD, Held, LONGEST_HOLD, LockStatus, LossReason, Next, SHORTEST_HOLD,
 };
 pub use date::agreed_date;
 pub use driver::Driver;
@@ -45,11 +45,6 @@ pub use question::{Ask, Question, Reply, Trouble};
 pub use watcher::Watcher;
 
 use state::State;
-
-#[doc(hidden)] // Earlier names.
-pub use self::{
-    LockOptions as Wish, LockStatus as Stand, LossReason as Why, QueueEntry as Standing,
-};
 
 /// Options for acquiring a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +68,7 @@ impl LockOptions {
     /// Creates options with a span of 10 seconds, naming this host and process.
     #[must_use]
     pub fn new() -> Self {
-        Self { who: driver::this_process(), span: MAX_HOLD }
+        Self { who: driver::this_process(), span: DEFAULT_HOLD }
     }
 
     /// Sets the description that others see. It is truncated to 128 bytes.
@@ -82,32 +77,22 @@ impl LockOptions {
         Self { who: who.into(), ..self }
     }
 
-    /// Sets how long the place lasts without a renewal, from [`MIN_HOLD`] to [`MAX_HOLD`]. A
-    /// shorter span frees a dead machine's lock sooner, but also loses the lock sooner while there
-    /// is no leader.
+    /// Sets how long the place lasts without a renewal, from [`SHORTEST_HOLD`] to [`LONGEST_HOLD`].
+    /// A shorter span frees a dead machine's lock sooner, but also loses the lock sooner while there
+    /// is no leader. A span below 3 seconds raises the cluster to level 3.
+    ///
+    /// **Above 10 seconds, all contenders for the lock must use the same span.** Otherwise two may
+    /// hold it after a cluster without storage forms again. The next in line may also take a fifth
+    /// of such a span to notice that the lock is free.
     #[must_use]
     pub fn span(self, span: Duration) -> Self {
-        Self { span: span.clamp(MIN_HOLD, MAX_HOLD), ..self }
-    }
-
-    /// Like [`span`](Self::span), but up to [`LONGEST_HOLD`], for nodes with slow heartbeats; see
-    /// [`Contender::with_long_span`].
-    #[must_use]
-    pub fn long_span(self, span: Duration) -> Self {
-        Self { span: span.clamp(MIN_HOLD, LONGEST_HOLD), ..self }
-    }
-
-    /// Like [`long_span`](Self::long_span), but from [`SHORTEST_HOLD`] on; see
-    /// [`Contender::with_any_span`].
-    #[must_use]
-    pub fn any_span(self, span: Duration) -> Self {
         Self { span: span.clamp(SHORTEST_HOLD, LONGEST_HOLD), ..self }
     }
 
     fn contender(&self, name: &str, random: u64) -> Result<Contender, Failure> {
         let invalid = "the name of a lock has 1 to 128 bytes, and none of them is zero";
         let contender = Contender::new(name, &self.who, random, self.span);
-        Ok(contender.ok_or_else(|| Failure::Refused(invalid.to_owned()))?.with_any_span(self.span))
+        contender.ok_or_else(|| Failure::Refused(invalid.to_owned()))
     }
 }
 
@@ -121,7 +106,7 @@ impl Client {
     /// Queues for the lock with this name, which has 1 to 128 bytes, none of them zero.
     ///
     /// # Errors
-    /// If the name is invalid, the cluster is unreachable, or some of its members are too old.
+    /// If the name is invalid, or the cluster does not answer.
     pub fn stand_in_line(&mut self, name: &str, wish: &LockOptions) -> Result<Place, StoreError> {
         let (driver, watcher) = self.lock_driver(name, wish)?;
         let shared = Arc::clone(&driver.shared);
@@ -137,7 +122,7 @@ impl Client {
     }
 
     /// Like [`stand_in_line`](Self::stand_in_line), but starts no threads: the caller steps the
-    /// driver and, for a faster handover, the watcher. Spans above [`MAX_HOLD`] have no watcher.
+    /// driver and, for a faster handover, the watcher. Spans above [`DEFAULT_HOLD`] have no watcher.
     ///
     /// # Errors
     /// As for [`stand_in_line`](Self::stand_in_line).
@@ -149,7 +134,7 @@ impl Client {
         let contender = wish.contender(name, self.session().random())?;
         self.need_versions()?;
         let mut session = self.another()?;
-        if wish.span > MAX_HOLD {
+        if wish.span > DEFAULT_HOLD {
             // Traffic matters more than latency here, so retry rarely and watch nothing.
             session.pace(PACE, PACE);
             return Ok((Driver::new(session, contender), None));

@@ -13,7 +13,7 @@ use axum::response::Response;
 use axum::routing::get;
 use coracle_store::StoreError;
 use coracle_store::lock::{
-    self, Claim, Contender, Line, LockOptions, LockStatus, MAX_HOLD, MIN_HOLD, QueueEntry,
+    self, Claim, Contender, DEFAULT_HOLD, Line, LockOptions, LockStatus, QueueEntry,
 };
 use serde_json::{Value, json};
 use tokio::select;
@@ -188,7 +188,7 @@ async fn until_held(waiter: &mut Waiter, wait: Duration) -> Grant {
 
 fn name(uri: &Uri) -> Result<String, Problem> {
     let name = decode(uri.path().strip_prefix("/v1/locks/").unwrap_or_default())?;
-    let is_valid = |name: &String| Contender::new(name, "", 0, MAX_HOLD).is_some();
+    let is_valid = |name: &String| Contender::new(name, "", 0, DEFAULT_HOLD).is_some();
     let invalid = || Problem::bad("a lock's name is 1 to 128 bytes of UTF-8, without a zero byte");
     String::from_utf8(name).ok().filter(is_valid).ok_or_else(invalid)
 }
@@ -197,11 +197,11 @@ fn name(uri: &Uri) -> Result<String, Problem> {
 fn wish(uri: &Uri) -> Result<(LockOptions, Duration), Problem> {
     let mut parameters = Parameters::of(uri)?;
     let who = parameters.take("who").unwrap_or_else(|| b"an HTTP client".to_vec());
-    let ttl = parameters.span("ttl")?.unwrap_or(MAX_HOLD);
+    let ttl = parameters.span("ttl")?.unwrap_or(DEFAULT_HOLD);
     let wait = parameters.span("wait")?.unwrap_or_default();
     parameters.end()?;
-    if !(MIN_HOLD..=MAX_HOLD).contains(&ttl) {
-        return Err(Problem::bad(format!("ttl must be {MIN_HOLD:?} to {MAX_HOLD:?}")));
+    if !(MIN_TTL..=DEFAULT_HOLD).contains(&ttl) {
+        return Err(Problem::bad(format!("ttl must be {MIN_TTL:?} to {DEFAULT_HOLD:?}")));
     }
     if wait > MAX_WAIT {
         return Err(Problem::bad(format!("wait must be at most {MAX_WAIT:?}")));
@@ -237,6 +237,7 @@ fn milliseconds(span: Duration) -> u64 {
 
 /// Each costs the member a lookup after every commit, or two threads if it uses sessions.
 const MAX_WAITING: usize = 64;
+const MIN_TTL: Duration = Duration::from_secs(3);
 const MAX_WAIT: Duration = Duration::from_secs(3600);
 /// How long the cluster may take to tell a place where it stands.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use coracle_store::lock::{Held, LockOptions, LockStatus, MAX_HOLD, Place, now};
+use coracle_store::lock::{DEFAULT_HOLD, Held, LockOptions, LockStatus, Place, now};
 use coracle_store::{Client, StoreError};
 use signal_hook::consts::SIGHUP;
 
@@ -96,7 +96,7 @@ impl Hold<'_> {
 
     /// Takes a place in line, once the cluster answers.
     fn stand_in_line(&mut self, client: &mut Client, begun: Instant) -> Result<Place, End> {
-        let wish = LockOptions::new().any_span(self.arguments.ttl);
+        let wish = LockOptions::new().span(self.arguments.ttl);
         let wish = match &self.arguments.who {
             Some(who) => wish.who(who),
             None => wish,
@@ -162,7 +162,7 @@ impl Hold<'_> {
         let HoldArguments { wait, is_try, .. } = self.arguments;
         let longest = wait
             .map(Duration::from)
-            .or(is_try.then_some(self.arguments.ttl.max(MAX_HOLD) + MORE_TO_TRY));
+            .or(is_try.then_some(self.arguments.ttl.max(DEFAULT_HOLD) + MORE_TO_TRY));
         if longest.is_some_and(|longest| begun.elapsed() >= longest) {
             let why = obstacle.map(|why| format!(": {why}")).unwrap_or_default();
             // Had another machine held the lock, `--try` would have ended at once.

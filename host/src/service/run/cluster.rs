@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use coracle::Server;
 use coracle_service::{AllNotes, Details, Notes, Overview, PREFIX, Report, View, changes};
-use coracle_store::lock::MAX_HOLD;
+use coracle_store::lock::DEFAULT_HOLD;
 use coracle_store::{Client, StoreError, Watch};
 
 use super::{Inbox, Input, say, spawn};
@@ -48,7 +48,7 @@ impl Cluster {
     pub fn watch(self, ttl: Duration, inbox: Inbox) -> io::Result<()> {
         let mut client = self.client()?;
         // Long spans are for links on which traffic is dear.
-        let interval = if ttl > MAX_HOLD { ttl / 5 } else { INTERVAL };
+        let interval = if ttl > DEFAULT_HOLD { ttl / 5 } else { INTERVAL };
         let (mut watch, mut answered, mut is_told) = (None, Instant::now(), false);
         let work = move || {
             loop {

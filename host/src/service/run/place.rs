@@ -8,8 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use coracle_machines::store::MIN_LEASE;
 use coracle_service::{Definition, lock_name};
-use coracle_store::lock::{LockOptions, LockStatus, MIN_HOLD, Place};
+use coracle_store::lock::{LockOptions, LockStatus, Place};
 
 use super::cluster::Cluster;
 use super::{Inbox, Input, say, spawn};
@@ -88,7 +89,7 @@ impl Queue {
         let (current, inbox) = (Arc::clone(&self.request), self.inbox.clone());
         let (request, ttl) = (current.load(Ordering::Relaxed), self.ttl);
         let (mut client, service) = (self.cluster.client()?, self.cluster.service.clone());
-        let wish = LockOptions::new().who(&self.who).any_span(ttl);
+        let wish = LockOptions::new().who(&self.who).span(ttl);
         let work = move || {
             while current.load(Ordering::Relaxed) == request {
                 match client.stand_in_line(&lock_name(&service), &wish) {
@@ -180,3 +181,6 @@ fn follow(service: &str, place: &Place, ttl: Duration, inbox: &Inbox) {
 }
 
 const AGAIN: Duration = Duration::from_millis(250);
+
+/// The shortest span of a lock below level 3.
+const MIN_HOLD: Duration = Duration::from_millis(MIN_LEASE);

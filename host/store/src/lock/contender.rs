@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coracle::Status;
 use coracle_machines::Refusal;
-use coracle_machines::store::{Command, LeaseId, Response};
+use coracle_machines::store::{Command, LeaseId, MIN_LEASE, Response};
 
 use super::in_line::{InLine, Topic, join};
 use super::keys;
@@ -35,7 +35,8 @@ pub struct Contender {
     /// Why it has no place yet.
     refused: Option<Refusal>,
     /// Why the ordinary attempt found no room, while it retries in the reserve for locks. That
-    /// needs level 3, which older members lack, so only short spans begin with it.
+    /// needs level 3, which a cluster may not reach while a member is down, so only short spans
+    /// begin with it.
     overflow: Option<Refusal>,
     is_leaving: bool,
 }
@@ -131,15 +132,14 @@ impl Contender {
     /// bytes, none of them zero.
     ///
     /// `who` describes it to others, and is truncated to 128 bytes. `random` must differ between
-    /// contenders. The place expires unless it is renewed within `span`, which is clamped to the
-    /// range from [`MIN_HOLD`] to [`MAX_HOLD`].
+    /// contenders. The place expires unless it is renewed within `span`.
     #[must_use]
     pub fn new(name: &str, who: &str, random: u64, span: Duration) -> Option<Self> {
         Some(Self {
             line: keys::line(name)?,
             who: keys::cut(who).as_bytes().to_vec(),
             number: random,
-            span: span.clamp(MIN_HOLD, MAX_HOLD),
+            span,
             phase: Phase::Begin,
             asked: None,
             pause_until: Duration::ZERO,
@@ -147,24 +147,6 @@ impl Contender {
             overflow: None,
             is_leaving: false,
         })
-    }
-
-    /// Sets a span of up to [`LONGEST_HOLD`], for nodes with slow heartbeats.
-    ///
-    /// Above [`MAX_HOLD`], all contenders for the lock must use the same span. Otherwise two may
-    /// hold it after a cluster without storage forms again. The next in line may also take a fifth
-    /// of the span to notice that the lock is free.
-    #[must_use]
-    pub fn with_long_span(self, span: Duration) -> Self {
-        Self { span: span.clamp(MIN_HOLD, LONGEST_HOLD), ..self }
-    }
-
-    /// Like [`with_long_span`](Self::with_long_span), but from [`SHORTEST_HOLD`] on.
-    ///
-    /// A span below [`MIN_HOLD`] needs level 3. It gets no place while a member is older.
-    #[must_use]
-    pub fn with_any_span(self, span: Duration) -> Self {
-        Self { span: span.clamp(SHORTEST_HOLD, LONGEST_HOLD), ..self }
     }
 
     /// Returns the next action. Any outstanding request is abandoned.
@@ -186,7 +168,7 @@ impl Contender {
             _ if !pause.is_zero() => return Next::Wait(pause),
             Phase::Begin => {
                 let span = milliseconds(self.span);
-                let lease = if self.overflow.is_some() || self.span < MIN_HOLD {
+                let lease = if self.overflow.is_some() || span < MIN_LEASE {
                     Command::LockLease { span }
                 } else {
                     Command::Lease { span }
@@ -368,14 +350,11 @@ impl Contender {
     }
 }
 
-/// The minimum span of a lock in a cluster of level 3.
+/// The minimum span of a lock.
 pub const SHORTEST_HOLD: Duration = Duration::from_secs(1);
-/// The minimum span of a lock that members of every version grant.
-pub const MIN_HOLD: Duration = Duration::from_secs(3);
-/// The usual maximum span of a lock. A new epoch grants no lock for this long.
-pub const MAX_HOLD: Duration = Duration::from_secs(10);
-/// The maximum span of a lock with slow heartbeats. A new epoch does not grant such a lock until
-/// its span has passed.
+/// The default span of a lock. A new epoch grants no lock for this long.
+pub const DEFAULT_HOLD: Duration = Duration::from_secs(10);
+/// The maximum span of a lock. Above the default, a new epoch grants it only after its span.
 pub const LONGEST_HOLD: Duration = Duration::from_secs(60);
 /// Renewals per span.
 pub(super) const RENEWALS: u32 = 5;

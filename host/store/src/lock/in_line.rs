@@ -9,7 +9,7 @@ use coracle_machines::store::{
     Response, Value,
 };
 
-use super::contender::{AGAIN, Held, LockStatus, LossReason, MAX_HOLD, RENEWALS};
+use super::contender::{AGAIN, DEFAULT_HOLD, Held, LockStatus, LossReason, RENEWALS};
 use super::keys::{MARKER, Marker};
 use super::question::{Ask, Reply};
 use crate::Key;
@@ -44,7 +44,7 @@ pub(super) struct InLine {
     /// It is first, but the lock stays closed until then.
     closed_until: Duration,
     /// Whether all locks of earlier epochs have expired. The marker proves that for spans up to
-    /// `MAX_HOLD`.
+    /// `DEFAULT_HOLD`.
     is_epoch_old: bool,
     /// Why the store refused the marker.
     refused: Option<Refusal>,
@@ -109,7 +109,7 @@ impl InLine {
             ask_at: now,
             ahead: None,
             closed_until: now,
-            is_epoch_old: span <= MAX_HOLD,
+            is_epoch_old: span <= DEFAULT_HOLD,
             refused: None,
         }
     }
@@ -267,7 +267,7 @@ impl InLine {
             (Goal::Follow(_, version), Answer::Piece(piece)) => {
                 self.is_settled = piece.is_some_and(|piece| piece.version == *version);
                 if self.is_settled {
-                    let is_next = self.ahead == Some(1) && self.span <= MAX_HOLD;
+                    let is_next = self.ahead == Some(1) && self.span <= DEFAULT_HOLD;
                     let looks = if is_next { LOOKS } else { RENEWALS };
                     self.ask_at = now.saturating_add(self.span / looks);
                 } else if self.ahead == Some(1) {
@@ -346,7 +346,7 @@ impl InLine {
     fn closed_for(&self, status: &Status) -> Duration {
         let age = status.upgrade.map_or(0, |upgrade| upgrade.epoch_milliseconds);
         // A node's clock may be 1 % fast, and an earlier holder's 1 % slow.
-        let closed = self.span.max(MAX_HOLD) / 100 * 102;
+        let closed = self.span.max(DEFAULT_HOLD) / 100 * 102;
         closed.saturating_sub(Duration::from_millis(age))
     }
 

@@ -11,7 +11,8 @@ use coracle_server::{Failure, Submission};
 
 use super::keys::Marker;
 use super::{
-    Ask, Claim, Contender, LockOptions, LockStatus, MAX_HOLD, Next, Question, Reply, Trouble, now,
+    Ask, Claim, Contender, DEFAULT_HOLD, LockOptions, LockStatus, Next, Question, Reply, Trouble,
+    now,
 };
 use crate::encoding::encode;
 use crate::{LocalClient, StoreError};
@@ -39,7 +40,7 @@ struct Ahead {
 
 impl LocalClient {
     /// Prepares to queue for a lock. Returns `None` if that takes a [`Client`](crate::Client): the
-    /// first lock of an epoch needs all members' clocks, and a span above [`MAX_HOLD`] its age.
+    /// first lock of an epoch needs all members' clocks, and a span above [`DEFAULT_HOLD`] its age.
     ///
     /// # Errors
     /// If the name is invalid, or no majority answers in time.
@@ -51,7 +52,7 @@ impl LocalClient {
         let failure = |error| Failure::Refused(format!("no random number for the lock: {error}"));
         let contender = wish.contender(name, getrandom::u64().map_err(failure)?)?;
         let (marker, epoch) = self.read(Marker::of).await?;
-        let is_open = marker.epoch == epoch && wish.span <= MAX_HOLD;
+        let is_open = marker.epoch == epoch && wish.span <= DEFAULT_HOLD;
         Ok(is_open.then(|| LocalDriver { client: self.clone(), contender, epoch, watched: None }))
     }
 }

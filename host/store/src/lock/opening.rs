@@ -10,11 +10,11 @@ use crate::{Change, Client, StoreError};
 
 impl Client {
     /// Lets a new cluster grant locks at once. Normally it first waits for
-    /// [`MAX_HOLD`](super::MAX_HOLD), until the locks of an earlier epoch have expired.
+    /// [`DEFAULT_HOLD`](super::DEFAULT_HOLD), until the locks of an earlier epoch have expired.
     ///
     /// **Call this only for a cluster that has just been created with a new key**, so that no holder
     /// can have relied on an earlier one. It has no effect if locks have ever been granted from this
-    /// store, as after a recovery. Spans above `MAX_HOLD` still wait.
+    /// store, as after a recovery. Spans above `DEFAULT_HOLD` still wait.
     ///
     /// # Errors
     /// If the cluster does not take the change.

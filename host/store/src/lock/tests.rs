@@ -8,13 +8,12 @@ use std::time::Duration;
 use coracle_machines::Refusal;
 use coracle_machines::store::Capacity;
 
-use super::{
-    Ask, Contender, LONGEST_HOLD, LockStatus, LossReason, MAX_HOLD, MIN_HOLD, Next, Trouble,
-};
+use super::{Ask, Contender, DEFAULT_HOLD, LONGEST_HOLD, LockStatus, LossReason, Next, Trouble};
 use crate::STANDARD_CAPACITY;
 use cluster::{Cluster, Fate, carry};
 
 const SPAN: Duration = Duration::from_secs(10);
+const SHORT: Duration = Duration::from_secs(3);
 const LONG: Duration = LONGEST_HOLD;
 
 fn contender(name: &str, random: u64) -> Contender {
@@ -140,7 +139,7 @@ fn a_cluster_that_was_formed_anew_grants_nothing_while_a_holder_may_count_on_it(
         for asked in 0..14 {
             let mut cluster = Cluster::new(STANDARD_CAPACITY);
             cluster.pass(span * 2);
-            let mut both = [1, 2].map(|random| contender("a lock", random).with_long_span(span));
+            let mut both = [1, 2].map(|random| Contender::new("a lock", "", random, span).unwrap());
             let mut left = asked;
             while left > 0 {
                 match both[0].next(cluster.now) {
@@ -178,10 +177,10 @@ fn a_cluster_that_was_formed_anew_grants_nothing_while_a_holder_may_count_on_it(
 fn a_short_span_waits_for_the_longer_span_of_an_earlier_epoch() {
     for keeps_keys in [false, true] {
         let mut cluster = Cluster::new(STANDARD_CAPACITY);
-        let mut old = [Contender::new("a lock", "", 1, MAX_HOLD).unwrap()];
+        let mut old = [Contender::new("a lock", "", 1, DEFAULT_HOLD).unwrap()];
         until(&mut cluster, &mut old, holds);
         cluster.form_anew(keeps_keys);
-        until(&mut cluster, &mut [Contender::new("a lock", "", 2, MIN_HOLD).unwrap()], holds);
+        until(&mut cluster, &mut [Contender::new("a lock", "", 2, SHORT).unwrap()], holds);
         assert_eq!(old[0].stand(cluster.now), LockStatus::Lost(LossReason::Silence));
     }
 }
@@ -232,7 +231,7 @@ fn a_long_lock_stays_closed_for_its_span_though_short_ones_are_open() {
     let mut cluster = Cluster::new(STANDARD_CAPACITY);
     until(&mut cluster, &mut [contender("another lock", 1)], holds);
     let formed = cluster.now;
-    let mut long = [contender("a lock", 2).with_long_span(LONG)];
+    let mut long = [Contender::new("a lock", "", 2, LONG).unwrap()];
     until(&mut cluster, &mut long, |stand| matches!(stand, LockStatus::Closed { .. }));
     until(&mut cluster, &mut long, holds);
     assert!(cluster.now - formed >= LONG - SPAN * 2, "{:?}", cluster.now - formed);

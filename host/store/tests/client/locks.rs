@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Lines};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use coracle_store::lock::{Held, LockOptions, LockStatus, LossReason, MAX_HOLD, Place};
+use coracle_store::lock::{DEFAULT_HOLD, Held, LockOptions, LockStatus, LossReason, Place};
 use coracle_store::{Change, Life, StoreError};
 use coracle_udp::Stopwatch;
 
@@ -38,9 +38,9 @@ fn a_lock_goes_from_one_to_the_next_at_once() {
     let wish = LockOptions::new().who("ann");
     let mut ann = cluster.client().stand_in_line("lamp", &wish).unwrap();
     let Some(LockStatus::Closed { longest }) = ann.next(SOON) else { panic!("{:?}", ann.stand()) };
-    assert!(longest > MAX_HOLD / 2, "{longest:?}");
+    assert!(longest > DEFAULT_HOLD / 2, "{longest:?}");
     let mut token = held(&ann).token;
-    assert!(started.elapsed() >= MAX_HOLD);
+    assert!(started.elapsed() >= DEFAULT_HOLD);
 
     let mut quickest = SOON;
     for _ in 0..5 {
@@ -122,7 +122,7 @@ fn a_lock_is_lost_when_the_cluster_was_formed_anew() {
     let bob = stand(&cluster, "lamp", "bob");
     let next = held(&bob);
     // `next.since` is the last renewal, which may precede the grant.
-    assert!(coracle_store::lock::now() > first.since + MAX_HOLD);
+    assert!(coracle_store::lock::now() > first.since + DEFAULT_HOLD);
     assert!(next.token > first.token);
 }
 

@@ -8,7 +8,7 @@ use coracle::Epoch;
 use rand_xoshiro::SplitMix64;
 use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
 
-use super::super::{Ask, Contender, LockStatus, MAX_HOLD, MIN_HOLD, Next, Question, Trouble};
+use super::super::{Ask, Contender, DEFAULT_HOLD, LockStatus, Next, Question, Trouble};
 use super::cluster::{Cluster, Told};
 use super::{LONG, SPAN};
 use crate::STANDARD_CAPACITY;
@@ -63,11 +63,11 @@ impl Walk {
 
     fn client(&mut self) -> Client {
         // Only long spans must be the same.
-        let is_short = self.span <= MAX_HOLD && self.draw(3) == 0;
-        let span = if is_short { MIN_HOLD } else { self.span };
+        let is_short = self.span <= DEFAULT_HOLD && self.draw(3) == 0;
+        let span = if is_short { super::SHORT } else { self.span };
         let contender = Contender::new("a lock", "", self.draw(u64::MAX), span).unwrap();
         Client {
-            contender: contender.with_long_span(span),
+            contender,
             rate: self.rate(),
             asleep_until: Duration::ZERO,
             question: None,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle_store::lock::{Driver, Held, LockOptions, LockStatus, LossReason};
+use coracle_store::lock::{DEFAULT_HOLD, Driver, Held, LockOptions, LockStatus, LossReason};
 use coracle_store::{Client, StoreError};
 
 use crate::run::Run;
@@ -63,7 +63,8 @@ pub(crate) fn stand_in_line(
     client: &mut Client,
     name: &str,
 ) -> Result<Driver, StoreError> {
-    let wish = LockOptions::new().who("a contender").span(6 * run.plan.election());
+    let span = (6 * run.plan.election()).clamp(Duration::from_secs(3), DEFAULT_HOLD);
+    let wish = LockOptions::new().who("a contender").span(span);
     let (mut driver, _) = client.lock_driver(name, &wish)?;
     driver.set_date(run.sim.date());
     Ok(driver)

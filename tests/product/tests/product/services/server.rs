@@ -459,7 +459,7 @@ impl Server {
         let shared = Rc::clone(&place);
         self.spawn(move |server| {
             let (mut client, wish) = (server.client(), LockOptions::new().who(who));
-            let wish = wish.any_span(server.0.definition.ttl());
+            let wish = wish.span(server.0.definition.ttl());
             let mut driver = loop {
                 match client.lock_driver(&lock_name(SERVICE), &wish) {
                     Ok((driver, _)) => break driver,
