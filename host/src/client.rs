@@ -187,7 +187,7 @@ impl Task {
                 let take = |answer: &[u8]| value(&decode(answer)?);
                 Outcome::Integer(session.query(&<Query>::Integer, take)?)
             }
-            Self::Value { key } => Outcome::read(key, arguments.json, client)?,
+            Self::Value { key } => Outcome::read(key, client)?,
             Self::List { prefix } => {
                 return list::run(prefix, &arguments.list, arguments.json, client);
             }

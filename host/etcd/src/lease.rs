@@ -56,7 +56,6 @@ impl EtcdApi {
             let (span, all) = store.granted_lease(id)?;
             Some((span, all.take_while(|_| keys).cloned().collect::<Vec<_>>()))
         };
-        // The read comes first, since it explains a leader that is too old for the query.
         let (lease, header) = self.read(look).await?;
         let (left, _) = self.ask_leader(mvcc::encode_time_left(id)).await?;
         let (ttl, granted_ttl, keys) = match left.zip(lease) {
@@ -96,7 +95,7 @@ const fn span_of(ttl: u64) -> u64 {
     ttl * 1010 + 1
 }
 
-/// The inverse of [`span_of`]. Earlier versions granted whole seconds.
+/// The inverse of [`span_of`]. A store may also hold leases of whole seconds.
 const fn ttl_of(span: u64) -> u64 {
     if span.is_multiple_of(1000) { span / 1000 } else { span / 1010 }
 }

@@ -101,7 +101,6 @@ fn status(error: &StoreError) -> StatusCode {
         StoreError::Unmet { .. } | StoreError::OtherEpoch => StatusCode::PRECONDITION_FAILED,
         StoreError::LeaseOfLock => StatusCode::CONFLICT,
         StoreError::TooLong { .. }
-        | StoreError::TooMany
         | StoreError::Refused(Refusal::KeyTooLong | Refusal::ValueTooLong) => {
             StatusCode::PAYLOAD_TOO_LARGE
         }

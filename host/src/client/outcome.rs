@@ -60,25 +60,18 @@ impl Outcome {
         Ok(Self::Changed { what, applied })
     }
 
-    /// Reads a key. `has_details` adds its version and lifetime, if the cluster has them.
+    /// Reads a key, with its version and lifetime if the cluster has them.
     ///
     /// # Errors
     /// If no node answers.
-    pub fn read(key: &str, has_details: bool, client: &mut Client) -> Result<Self, ClientError> {
+    pub fn read(key: &str, client: &mut Client) -> Result<Self, ClientError> {
         let bar = progress::show(client);
-        let read = if has_details { client.read_at(key, 0) } else { Err(StoreError::OldMember) };
-        let read = match read {
-            Ok(found) => {
-                // Before level 2 there are no versions.
-                let details = found.as_ref().map(|found| (found.version, found.life));
-                let details = details.filter(|(version, _)| *version > 0);
-                Ok((found.map(|found| found.value), details))
-            }
-            Err(StoreError::OldMember) => client.value(key).map(|value| (value, None)),
-            Err(error) => Err(error),
-        };
+        let found = client.read_at(key, 0);
         bar.finish_and_clear();
-        let (value, details) = read?;
+        let found = found?;
+        // Before level 2 there are no versions.
+        let details = found.as_ref().filter(|it| it.version > 0).map(|it| (it.version, it.life));
+        let value = found.map(|found| found.value);
         Ok(Self::Value { key: key.to_owned(), value, details })
     }
 

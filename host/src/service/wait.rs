@@ -95,9 +95,9 @@ mod tests {
 
     #[test]
     fn a_wait_ends_at_once_on_an_error_that_lasts() {
-        let mut reads = [Err(StoreError::OldMember)].into_iter();
+        let mut reads = [Err(StoreError::Unsupported)].into_iter();
         let result = Wait::new(MOVE_LIMIT).until::<()>("shop", || reads.next().unwrap());
-        assert_eq!(result, Err(Timeout::Unreadable(StoreError::OldMember.to_string())));
+        assert_eq!(result, Err(Timeout::Unreadable(StoreError::Unsupported.to_string())));
     }
 
     #[test]

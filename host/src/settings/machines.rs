@@ -92,7 +92,7 @@ impl Registry {
     pub fn read(client: &mut Client) -> io::Result<Self> {
         let found = match client.read_at(KEY, 0) {
             Ok(Some(found)) => found,
-            Ok(None) | Err(StoreError::OldMember) => return Ok(Self::default()),
+            Ok(None) | Err(StoreError::Unsupported) => return Ok(Self::default()),
             Err(error) => return Err(io::Error::other(error)),
         };
         Ok(Self { version: Some(found.version), ..Self::parse(&found.value)? })

@@ -10,7 +10,7 @@ use clap::Args;
 use coracle::{Change, NodeId};
 use coracle_machines::store::Capacity;
 use coracle_server::address::{address_like, server};
-use coracle_store::{Client, StoreError, Usage};
+use coracle_store::{Client, StoreError};
 
 use super::address::{self, Bound};
 use super::invitation::Invitation;
@@ -129,12 +129,9 @@ fn forget_misleading_name(machine: &mut Machine) {
 /// those of the server that answers count.
 fn store_limits(client: &mut Client) -> io::Result<(Capacity, u64)> {
     let fail = |why| io::Error::other(format!("cannot read the cluster's store limits: {why}"));
-    let usage = match client.usage() {
-        Err(StoreError::OldMember) => Usage::default(),
-        usage => usage.map_err(fail)?,
-    };
+    let usage = client.usage().map_err(fail)?;
     let own = match client.resources() {
-        Err(StoreError::OldMember) => Capacity { keys: STORE_KEYS, bytes: STORE_BYTES },
+        Err(StoreError::Unsupported) => Capacity { keys: STORE_KEYS, bytes: STORE_BYTES },
         resources => resources.map_err(fail)?.configured,
     };
     let keys = if usage.max_keys > STORE_KEYS { usage.max_keys } else { own.keys };

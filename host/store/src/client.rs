@@ -7,7 +7,6 @@ mod fallback;
 mod lease;
 mod list;
 mod progress;
-mod uploads;
 mod usage;
 mod value;
 mod watch;
@@ -15,17 +14,15 @@ mod watch;
 use std::fmt;
 
 use coracle::{EntryId, Epoch};
-use coracle_machines::store::{Answer, Command, Cursor, Query, Response};
-use coracle_server::limits::DATAGRAM_BYTES;
+use coracle_machines::store::{Answer, Cursor, Query, Response};
 use coracle_server::{Failure, InEpoch, Session};
 use serde::Serialize;
 
 use crate::encoding::encode;
 use crate::numbers::has_offset;
-use crate::{Applied, Change, Content, Found, StoreError, direct};
+use crate::{Applied, Change, Content, StoreError, direct};
 use fallback::Fallback;
 use progress::Progress;
-use uploads::{SHORT_COMMAND_BYTES, Split};
 
 pub use clock::Until;
 pub use lease::{LeaseGuard, LeaseKeeper};
@@ -59,11 +56,11 @@ pub use watch::Watch;
 ///
 /// # Levels
 ///
-/// [`value`](Client::value), and an unconditional [`change`](Client::change) of one key, work with
-/// members of every version and leave the cluster's level alone. Everything else needs level 2. The
-/// first such operation raises the cluster to it, permanently. Until all members support it, they
-/// fail with [`StoreError::OldMember`]. In the same way, a deletion by prefix needs level 3, and so
-/// does a change with more than 64 conditions or operations.
+/// [`value`](Client::value), and an unconditional [`change`](Client::change) of one key, leave the
+/// cluster's level alone. Everything else needs level 2, and the first such operation raises the
+/// cluster to it. A deletion by prefix needs level 3, and so does a change with more than 64
+/// conditions or operations. An operation fails with [`StoreError::Unsupported`] unless all members
+/// are known to support its level.
 ///
 /// # Epochs
 ///
@@ -80,8 +77,7 @@ pub struct Client {
     is_callers_command: bool,
     /// Called with the bytes of a long value transferred so far, and its total.
     progress: Progress,
-    /// Whether long commands, and long answers, were refused lately.
-    short_commands: Fallback,
+    /// Whether long answers were refused lately.
     short_answers: Fallback,
 }
 
@@ -94,7 +90,6 @@ impl Client {
             has_versions: None,
             is_callers_command: false,
             progress: Progress::default(),
-            short_commands: Fallback::default(),
             short_answers: Fallback::default(),
         }
     }
@@ -120,9 +115,6 @@ impl Client {
 
     /// Applies all operations of a change in order if all its conditions hold, and otherwise none.
     ///
-    /// It is one command, however long. While a member runs an earlier version, up to 16 long
-    /// values are uploaded in pieces first instead, and the rest must fit a datagram.
-    ///
     /// # Errors
     /// [`StoreError::Unmet`] names the failed condition. Only with [`StoreError::is_unknown`] may
     /// the change have taken effect; call [`retry`](Self::retry) to find out.
@@ -143,10 +135,6 @@ impl Client {
     /// Resends the change whose outcome is unknown. If it has already taken effect, this returns
     /// the original result without applying it again.
     ///
-    /// After more than a minute, a change with uploaded values can be refused with
-    /// [`MissingPieces`](crate::Refusal::MissingPieces). It then has not taken effect and never will; call
-    /// [`change`](Self::change) again.
-    ///
     /// # Errors
     /// As for [`change`](Self::change).
     pub fn retry(&mut self) -> Result<Applied, StoreError> {
@@ -159,7 +147,7 @@ impl Client {
     /// A token with which another process can retry the change whose outcome is unknown, if there
     /// is one. Decode it and pass it to [`Session::resume`].
     ///
-    /// Unlike [`Session::token`], it never refers to a mere piece of a value. The token of a change
+    /// The token of a change
     /// that exceeds a datagram holds a [substitute](direct::substitute): it yields the change's
     /// result, or else ensures that the change never takes effect.
     #[must_use]
@@ -171,7 +159,7 @@ impl Client {
     /// versions call this themselves.
     ///
     /// # Errors
-    /// [`StoreError::OldMember`] unless all members support that level.
+    /// [`StoreError::Unsupported`] unless all members support that level.
     pub fn need_versions(&mut self) -> Result<(), StoreError> {
         if self.has_versions.is_some() && self.has_versions == self.epoch() {
             return Ok(());
@@ -207,46 +195,12 @@ impl Client {
         self.known_epoch().ok_or_else(no_epoch)
     }
 
-    /// Commits a change in one command if the cluster takes that, and otherwise with uploads.
     fn send(&mut self, change: &Change, epoch: Option<Epoch>) -> Result<Applied, StoreError> {
         let command = direct::encode_change(change, epoch)?;
-        if command.len() <= SHORT_COMMAND_BYTES {
-            if postcard::from_bytes(&command).is_ok_and(|it: Command<'_>| it.level() == Some(1)) {
-                self.is_callers_command = true;
-                return applied(self.session.change(&command)?);
-            }
-            return self.command(&command, epoch);
-        }
-        let too_long = |limit| StoreError::too_long(change, command.len(), limit);
-        let mut split = None;
-        if self.short_commands.is_active(&self.session) {
-            split = Split::new(change, epoch, || self.session.random());
-        }
-        let split = match split {
-            Some(split) => split,
-            None => {
-                let result = self.command(&command, epoch);
-                match self.session.refused_length().filter(|_| result.is_err()) {
-                    None => return result,
-                    Some(limit) if limit >= DATAGRAM_BYTES.into() => return Err(too_long(limit)),
-                    Some(limit) => {
-                        self.short_commands.begin(&self.session);
-                        let split = Split::new(change, epoch, || self.session.random());
-                        split.ok_or_else(|| too_long(limit))?
-                    }
-                }
-            }
-        };
-        self.is_callers_command = false;
-        self.need_versions()?;
-        match self.commit_split(&split, epoch) {
-            // At level 2 every member knows uploads, so the leader protects a board from them.
-            Err(StoreError::OldMember) if !self.is_callers_command => {
-                self.short_commands = Fallback::default();
-                Err(too_long(SHORT_COMMAND_BYTES))
-            }
-            result => result,
-        }
+        self.command(&command, epoch).map_err(|error| match self.session.refused_length() {
+            Some(limit) => StoreError::too_long(change, command.len(), limit),
+            None => error,
+        })
     }
 
     /// Runs a preparatory command. It has no visible effect, so an unknown outcome counts as a
@@ -254,18 +208,18 @@ impl Client {
     fn run_preparatory(&mut self, command: &[u8]) -> Result<(), StoreError> {
         self.is_callers_command = false;
         let response = self.session.try_change(command).map_err(Failure::unnoticed)?;
-        applied(response.ok_or(StoreError::OldMember)?).map(drop)
+        applied(response.ok_or(StoreError::Unsupported)?).map(drop)
     }
 
-    /// Commits a command of level 2, and only in `epoch` if one is given.
+    /// Commits a command, and only in `epoch` if one is given.
     fn command(&mut self, command: &[u8], epoch: Option<Epoch>) -> Result<Applied, StoreError> {
         self.is_callers_command = true;
         let Some(epoch) = epoch else {
-            return applied(self.session.try_change(command)?.ok_or(StoreError::OldMember)?);
+            return applied(self.session.try_change(command)?.ok_or(StoreError::Unsupported)?);
         };
         match self.session.change_in(epoch, command)? {
             InEpoch::Applied(entry, response) => applied((entry, response)),
-            InEpoch::NotUnderstood => Err(StoreError::OldMember),
+            InEpoch::NotUnderstood => Err(StoreError::Unsupported),
             InEpoch::OtherEpoch => {
                 // Moves this client to the current epoch, so that the error is reported only once.
                 self.probe()?;
@@ -311,7 +265,7 @@ pub(crate) fn read_bytes<T>(
 ) -> Result<T, StoreError> {
     let world = session.query_epoch();
     match session.ask(query, take) {
-        Ok(answer) => answer.ok_or(StoreError::OldMember),
+        Ok(answer) => answer.ok_or(StoreError::Unsupported),
         // A failed query changes the epoch only if the old one has ended.
         Err(_) if session.query_epoch() != world => Err(StoreError::FormedAnew),
         Err(failure) => Err(failure.into()),

@@ -24,9 +24,10 @@ pub enum StoreError {
         /// The actual version of its key, or zero if that is not set.
         version: u64,
     },
-    /// This needs a level that not all members support. It can take effect only if a delayed copy
-    /// of the request arrives after they all do.
-    OldMember,
+    /// The node does not understand the request, or the leader does not admit it. It may need a
+    /// level that a member has not confirmed, because that is down or a board. A command can take
+    /// effect only if a delayed copy of the request arrives after all have confirmed its level.
+    Unsupported,
     /// The change is longer than the cluster accepts.
     TooLong {
         /// A description of the longest part.
@@ -36,8 +37,6 @@ pub enum StoreError {
         /// The maximum size.
         limit: usize,
     },
-    /// The change has too many parts. No longer returned: only its size is limited.
-    TooMany,
     /// No reachable server's history goes back that far.
     Forgotten {
         /// The oldest version that is still available.
@@ -79,19 +78,18 @@ impl fmt::Display for StoreError {
                 let condition = condition + 1;
                 write!(f, "condition {condition} does not hold: its key has version {version}")
             }
-            Self::OldMember => {
+            Self::Unsupported => {
                 f.write_str("this needs a level that not all members know: see coracle status")
             }
             Self::TooLong { part, bytes, limit } => {
                 write!(f, "the change takes {bytes} bytes, and ")?;
                 if *limit < usize::from(DATAGRAM_BYTES) {
-                    write!(f, "the limit is {limit} while a member is a board, down or not upgraded")?;
+                    write!(f, "the limit is {limit} while a member is a board or down")?;
                 } else {
                     write!(f, "the nodes' --command-bytes allows {limit}")?;
                 }
                 write!(f, "; the longest part is {part}: shorten it, or split the change")
             }
-            Self::TooMany => f.write_str("the change has too many parts: split it"),
             Self::Forgotten { from } => write!(
                 f,
                 "the history of changes starts at version {from}: list the keys, and watch from the \

@@ -98,7 +98,7 @@ pub struct Member {
     pub key: Option<u8>,
     /// The names of all keys that it accepts; 0 for unsealed datagrams.
     pub accepted_keys: Option<Vec<u8>>,
-    /// The version that it runs, such as `0.1.1` or `0.1.0 build 3`.
+    /// The version that it runs, such as `0.1.3`.
     pub version: Option<String>,
     /// The latest level that its program knows.
     pub level: Option<u8>,
@@ -222,7 +222,7 @@ fn shortages(
     limit: Duration,
 ) -> Vec<Problem> {
     let problem = |(id, at): (NodeId, SocketAddr)| {
-        // Silence is a problem of another kind, and older versions cannot tell.
+        // Silence is a problem of another kind, and boards cannot tell.
         let asked = resources(session, at, limit);
         let asked =
             asked.inspect_err(|why| log::debug!("the memory of node {id} is unknown: {why}"));
@@ -294,7 +294,8 @@ impl Health {
 
     fn read_store(&mut self, client: &mut Client, has_locks: bool) -> Result<(), StoreError> {
         self.store = match client.usage() {
-            Err(StoreError::OldMember) => None,
+            // The cluster runs another state machine.
+            Err(StoreError::Unsupported) => None,
             usage => Some(usage?),
         };
         self.problems.extend(self.store.as_ref().and_then(store_problem));

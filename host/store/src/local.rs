@@ -172,7 +172,7 @@ impl LocalClient {
     /// that is known to be at that level.
     ///
     /// # Errors
-    /// [`StoreError::OldMember`] unless all members support that level.
+    /// [`StoreError::Unsupported`] unless all members support that level.
     pub async fn need_versions(&self) -> Result<Epoch, StoreError> {
         if let Some(epoch) = self.epoch_with_versions() {
             return Ok(epoch);
@@ -190,9 +190,7 @@ impl LocalClient {
     /// Applies all operations of a change if all its conditions hold, and otherwise none.
     ///
     /// # Errors
-    /// As for [`Client::change`](crate::Client::change). While a member cannot take long commands,
-    /// a change beyond one datagram fails with [`StoreError::TooLong`]; a [`Client`](crate::Client)
-    /// can still upload it in pieces.
+    /// As for [`Client::change`](crate::Client::change).
     pub async fn change(&self, change: &Change) -> Result<(Applied, Epoch), CommandError> {
         let named = direct::named_epoch(change)?;
         let epoch = direct::bound_epoch(change, Some(self.epoch().await?))?;
@@ -277,7 +275,7 @@ impl LocalClient {
         match self.submit(command.len(), Submission::new(command).in_epoch(epoch)).await {
             Ok(done) => Ok(direct::applied(done.entry, done.response)?.was_set == Some(true)),
             // At level 2 every member knows the command, so the leader must have rejected it.
-            Err(CommandError { error: StoreError::OldMember, .. })
+            Err(CommandError { error: StoreError::Unsupported, .. })
                 if self.read(Store::has_versions).await?.0 =>
             {
                 Err(StoreError::LeaseOfLock.into())
@@ -335,7 +333,7 @@ impl LocalClient {
             Submitted::Unknown { failure, token } => {
                 return Err(CommandError { error: failure.into(), token });
             }
-            Submitted::NotUnderstood => StoreError::OldMember,
+            Submitted::NotUnderstood => StoreError::Unsupported,
             Submitted::OtherEpoch => StoreError::FormedAnew,
             Submitted::TooLong { limit } => {
                 StoreError::TooLong { part: "the command".to_owned(), bytes, limit }

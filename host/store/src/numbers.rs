@@ -81,7 +81,7 @@ pub const fn lease_index(id: LeaseId, epoch: Epoch) -> LeaseId {
     }
 }
 
-/// Whether an id has an epoch's offset. Earlier releases hand out bare indexes.
+/// Whether an id has an epoch's offset. Programs that send commands themselves use bare indexes.
 pub(crate) const fn has_offset(id: LeaseId) -> bool {
     id.0 >= FIRST_OFFSET
 }

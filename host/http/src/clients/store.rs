@@ -45,12 +45,8 @@ impl Clients {
         }
         let key = key.to_vec();
         self.with(move |client| {
-            let value = match client.read_at(&key, 0) {
-                Err(StoreError::OldMember) => {
-                    client.value(&key)?.map(|value| Value::new(value.into(), 0, Life::Forever))
-                }
-                found => found?.map(|it| Value::new(it.value.into(), it.version, it.life)),
-            };
+            let found = client.read_at(&key, 0)?;
+            let value = found.map(|it| Value::new(it.value.into(), it.version, it.life));
             Ok((value, client.epoch()))
         })
         .await
@@ -66,14 +62,10 @@ impl Clients {
         }
     }
 
-    /// Commits a change, and enables versions first if all members support them.
+    /// Commits a change, and enables versions first.
     pub async fn commit(&self, change: &Arc<Change>) -> Result<Outcome, RequestError> {
         if let Some(member) = self.writer() {
-            match self.record(commit_locally(member, change).await) {
-                // Nothing happened. A session can upload the values in pieces, or says why not.
-                Err(RequestError::Store(StoreError::TooLong { .. }, _)) => {}
-                outcome => return outcome,
-            }
+            return self.record(commit_locally(member, change).await);
         }
         let change = Arc::clone(change);
         self.change(move |client| commit(client, &change)).await
@@ -159,11 +151,7 @@ async fn commit_locally(
     member: &LimitedClient,
     change: &Arc<Change>,
 ) -> Result<Outcome, RequestError> {
-    let with_versions = match member::read(member.client().need_versions()).await {
-        // Short values can still be set.
-        Err(RequestError::Store(StoreError::OldMember, _)) => None,
-        epoch => Some(epoch?),
-    };
+    let with_versions = Some(member::read(member.client().need_versions()).await?);
     match member.change(change).await {
         Ok((applied, epoch)) => {
             Ok(Outcome::Done(Done { applied, epoch: with_versions.filter(|it| *it == epoch) }))
@@ -177,14 +165,9 @@ async fn commit_locally(
 }
 
 fn commit(client: &mut Client, change: &Change) -> Result<Outcome, StoreError> {
-    let has_versions = match client.need_versions() {
-        Err(StoreError::OldMember) => false,
-        raised => raised.map(|()| true)?,
-    };
+    client.need_versions()?;
     match client.change(change) {
-        Ok(applied) => {
-            Ok(Outcome::Done(Done { applied, epoch: client.epoch().filter(|_| has_versions) }))
-        }
+        Ok(applied) => Ok(Outcome::Done(Done { applied, epoch: client.epoch() })),
         Err(StoreError::Unmet { condition, version }) => {
             let unmet = Unmet::new(None, key_of(change, condition), version, client.session());
             Ok(Outcome::Unmet(condition, unmet))

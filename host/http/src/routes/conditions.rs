@@ -86,7 +86,7 @@ impl Preconditions {
             response.headers().get(header::ETAG).and_then(|tag| Tag::take(tag.as_bytes()));
         let current = current.map(|(tag, _)| tag.opaque);
         let is_current = |opaque: &[u8]| current.as_deref() == Some(opaque);
-        // The tags of earlier releases are bare versions. They are trusted as in a change, but never
+        // Bare versions are trusted as in a change, but never
         // validate a cached value, which may be from another epoch.
         let bare = current.as_deref().and_then(|tag| tag.split(|byte| *byte == b'@').next());
         if !self.matches(true, |opaque| is_current(opaque) || bare == Some(opaque)) {

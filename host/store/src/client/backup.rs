@@ -162,7 +162,6 @@ impl Download {
 fn reason(error: StoreError) -> String {
     match error {
         StoreError::Failure(failure) => failure.why(),
-        StoreError::OldMember => "its version has no online backups; upgrade it".to_owned(),
         error => error.to_string(),
     }
 }

@@ -102,7 +102,7 @@ impl<'a> Sweep<'a> {
                         break;
                     }
                 }
-                // While a member is down, a change may have to fit a datagram.
+                // While a member is a board or down, a change may have to fit a datagram.
                 Err(StoreError::TooLong { .. }) if items.len() > 1 => {
                     self.fitting = items.len() / 2;
                     most = self.fitting;

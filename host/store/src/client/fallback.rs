@@ -1,4 +1,4 @@
-//! Falls back to short commands and answers while a member is old or a board.
+//! Falls back to short answers where long ones exceed a node's limit.
 
 use std::time::Duration;
 
@@ -32,7 +32,6 @@ impl Fallback {
     ) -> Result<T, StoreError> {
         if !self.is_active(session) {
             match ask(session, &long, &take) {
-                Err(StoreError::OldMember) => {}
                 Err(StoreError::Failure(_)) if session.refused_length().is_some() => {}
                 result => return result,
             }
@@ -42,5 +41,4 @@ impl Fallback {
     }
 }
 
-/// Far longer than a leader takes to find out that a member lacks long commands.
 const MEMORY: Duration = Duration::from_secs(60);

@@ -130,7 +130,7 @@ impl Client {
         let index = epoch.map_or(lease, |epoch| lease_index(lease, epoch));
         match self.command(&encode(&Command::Release(index)), epoch) {
             // At level 2 every member knows the command, so the leader must have rejected it.
-            Err(StoreError::OldMember) if self.probe()? => Err(StoreError::LeaseOfLock),
+            Err(StoreError::Unsupported) if self.probe()? => Err(StoreError::LeaseOfLock),
             applied => Ok(applied?.was_set == Some(true)),
         }
     }

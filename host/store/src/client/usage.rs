@@ -35,19 +35,22 @@ impl Client {
     /// Reads what the node that answers can hold. To choose the node, give the session one server.
     ///
     /// # Errors
-    /// If no node answers, and [`StoreError::OldMember`] if the one that does is too old, or is a
-    /// microcontroller.
+    /// If no node answers, and [`StoreError::Unsupported`] if the one that does is a board.
     pub fn resources(&mut self) -> Result<Resources, StoreError> {
-        self.ask(&Query::Memory, |answer| {
-            let Answer::Memory { bytes, configured } = answer else { return None };
-            Some(Resources { memory: Some(bytes).filter(|bytes| *bytes > 0), configured })
-        })
+        let resources = self.ask(&Query::Memory, |answer| match answer {
+            Answer::Memory { bytes, configured } => {
+                Some(Some(Resources { memory: Some(bytes).filter(|bytes| *bytes > 0), configured }))
+            }
+            Answer::Lease(None) => Some(None),
+            _ => None,
+        })?;
+        resources.ok_or(StoreError::Unsupported)
     }
 
     /// Reads how full the store is. This writes nothing and does not raise the cluster's level.
     ///
     /// # Errors
-    /// If no node answers, and [`StoreError::OldMember`] if the one that does is too old.
+    /// If no node answers.
     pub fn usage(&mut self) -> Result<Usage, StoreError> {
         self.ask(&Query::Usage, |answer| {
             let Answer::Usage { used, capacity, leases } = answer else { return None };

@@ -30,21 +30,12 @@ impl Client {
         read(&mut self.session, &mut self.short_answers, key.as_ref(), version, &self.progress)
     }
 
-    /// Reads only a key's value. This works with members of every version, and does not raise the
-    /// level.
+    /// Reads only a key's value. This does not raise the level.
     ///
     /// # Errors
     /// If no node can answer.
     pub fn value(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, StoreError> {
-        match self.read_at(&key, 0) {
-            Err(StoreError::OldMember) => {
-                self.ask(&Query::Get(key.as_ref()), |answer| match answer {
-                    Answer::Value(value) => Some(value.map(<[u8]>::to_vec)),
-                    _ => None,
-                })
-            }
-            found => Ok(found?.map(|found| found.value)),
-        }
+        Ok(self.read_at(key, 0)?.map(|found| found.value))
     }
 }
 

@@ -7,9 +7,7 @@ use coracle::Epoch;
 use coracle_machines::store::{Answer, Became, Changed, Cursor, Query};
 use coracle_server::{Failure, Session};
 
-use super::{
-    Client, Content, Fallback, Found, Progress, StoreError, another, ask, no_epoch, value,
-};
+use super::{Client, Content, Fallback, Progress, StoreError, another, ask, no_epoch, value};
 use crate::machine::Place;
 use crate::{Event, EventKind, Version};
 
@@ -280,7 +278,7 @@ impl Watch {
         let (reader, fallback) = (&mut self.reader, &mut self.short_answers);
         let found = match place.0 {
             None => value::read(reader, fallback, key, *version, &Progress::default()),
-            Some((from, passed)) => read_change(reader, fallback, key, from, passed),
+            Some((from, passed)) => value::read_change(reader, key, from, passed),
         };
         match found {
             Ok(Some(found)) => *content = Content::Whole(found.value),
@@ -329,30 +327,6 @@ fn place_long_values(events: &mut [Event], from: Cursor, next: Cursor) {
                 event.place = Place((!is_last).then_some((start, passed)));
             }
         }
-    }
-}
-
-/// Reads the value of a change that its transaction may have replaced.
-fn read_change(
-    session: &mut Session,
-    fallback: &mut Fallback,
-    key: &[u8],
-    from: Cursor,
-    passed: u32,
-) -> Result<Option<Found>, StoreError> {
-    match value::read_change(session, key, from, passed) {
-        Err(StoreError::OldMember) => {}
-        found => return found,
-    }
-    // An earlier version can read only the last value that a transaction gave the key.
-    let Fetched::Changes { next, events, .. } = changes(session, key, false, from)? else {
-        return Ok(None);
-    };
-    let count = events.iter().filter(|event| event.version == from.version).count();
-    if next.version > from.version && count == passed as usize + 1 {
-        value::read(session, fallback, key, from.version, &Progress::default())
-    } else {
-        Ok(None)
     }
 }
 

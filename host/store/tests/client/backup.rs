@@ -7,10 +7,10 @@ use std::thread;
 use std::time::Duration;
 
 use coracle::{Index, Moment, StateMachine, Time};
+use coracle_machines::Number;
 use coracle_machines::store::{
     Answer, BackupReply, BackupStep, Capacity, Command, Query, Response,
 };
-use coracle_machines::{Machine, Number, Slot};
 use coracle_server::address::loopback;
 use coracle_server::{Handle, Restore, Server, ThreadMachine};
 use coracle_store::lock::{LockOptions, LockStatus};
@@ -203,13 +203,4 @@ fn versions_and_tokens_pass_those_that_were_handed_out_after_the_backup() {
     let Life::Span(left) = client.read("brief").unwrap().unwrap().life else { panic!() };
     assert!((3_500_000..=3_636_001).contains(&left), "{left}");
     assert!(token(&mut client) > old_token);
-}
-
-#[test]
-fn a_member_without_backups_is_named() {
-    let (arena, slots) = (vec![0; 1 << 16], vec![Slot::EMPTY; 64]);
-    let old = Machine::<Box<[u8]>, Box<[Slot]>>::new(arena.into(), slots.into(), Number::default());
-    let (_member, mut client) = alone(Server::new(old));
-    let error = client.backup().unwrap_err().to_string();
-    assert!(error.contains("127.0.0.1:") && error.contains("upgrade it"), "{error}");
 }

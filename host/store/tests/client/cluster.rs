@@ -17,6 +17,7 @@ use coracle_server::{Handle, Server, Way};
 use coracle_store::{Client, STANDARD_CAPACITY, Store, Watches};
 use coracle_udp::members::{STEADY, leader, losing, placed, session};
 use coracle_udp::waiting::PATIENCE;
+use tempfile::TempDir;
 
 pub type Loss = fn(&Message<'_>) -> bool;
 
@@ -29,8 +30,10 @@ pub struct Cluster {
     pub loses: Arc<Mutex<Option<Loss>>>,
     /// The wall clocks of the members.
     clocks: Option<[fn() -> SystemTime; 3]>,
-    /// The longest command of each member. With zero it acts like an earlier version.
-    command_bytes: [usize; 3],
+    /// The longest command of each member. With zero it takes only short ones, like a board.
+    pub command_bytes: [usize; 3],
+    /// The parent of the members' data directories, if they have any.
+    folder: Option<TempDir>,
     election: RangeInclusive<Duration>,
 }
 
@@ -41,23 +44,28 @@ impl Cluster {
         Self::with_clocks(None)
     }
 
-    /// A cluster that keeps its leader. Each election would restart the uploads.
+    /// A cluster that keeps its leader. Each election would restart the long commands.
     pub fn steady() -> Self {
-        Self::new(None, [COMMAND_BYTES; 3], STEADY)
+        Self::new(None, [COMMAND_BYTES; 3], STEADY, None)
     }
 
     pub fn with_clocks(clocks: Option<[fn() -> SystemTime; 3]>) -> Self {
-        Self::new(clocks, [COMMAND_BYTES; 3], QUICK)
+        Self::new(clocks, [COMMAND_BYTES; 3], QUICK, None)
     }
 
     pub fn with_command_bytes(command_bytes: [usize; 3]) -> Self {
-        Self::new(None, command_bytes, QUICK)
+        Self::new(None, command_bytes, QUICK, None)
+    }
+
+    pub fn durable(command_bytes: [usize; 3]) -> Self {
+        Self::new(None, command_bytes, QUICK, Some(tempfile::tempdir().unwrap()))
     }
 
     fn new(
         clocks: Option<[fn() -> SystemTime; 3]>,
         command_bytes: [usize; 3],
         election: RangeInclusive<Duration>,
+        folder: Option<TempDir>,
     ) -> Self {
         let addresses = coracle_udp::ports::free_ports().map(loopback);
         let mut cluster = Self {
@@ -67,13 +75,14 @@ impl Cluster {
             loses: Arc::default(),
             clocks,
             command_bytes,
+            folder,
             election,
         };
         cluster.members = (0..3).map(|place| cluster.member(place)).collect();
         cluster
     }
 
-    /// A member that stores nothing, and soon sends snapshots in place of its log.
+    /// A member that soon sends snapshots in place of its log.
     pub fn member(&self, place: usize) -> Handle<Store> {
         let (addresses, is_mute, loses) =
             (self.addresses, self.is_mute.clone(), self.loses.clone());
@@ -91,6 +100,10 @@ impl Cluster {
             .command_bytes(self.command_bytes[place])
             .waiting(Watches::default())
             .filter(filter);
+        let member = match &self.folder {
+            Some(folder) => member.data_dir(folder.path().join(place.to_string())),
+            None => member,
+        };
         let Some(clocks) = self.clocks else { return member.start().unwrap() };
         let (tell, told) = channel();
         thread::spawn(move || {

@@ -35,7 +35,7 @@ fn a_lease_id_of_an_earlier_epoch_names_no_lease() {
     assert_eq!(set(old), Err(StoreError::Refused(Refusal::NoSuchLease)));
     set(new).unwrap();
     assert_eq!(cluster.client().read("b").unwrap().unwrap().life, Life::Lease(new));
-    // Earlier releases hand out the index itself.
+    // Programs that send commands themselves use the index.
     assert!(cluster.client().renew(LeaseId(20)).unwrap().is_some());
     assert_eq!(cluster.client().release(new), Ok(true));
 }

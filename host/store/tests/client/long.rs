@@ -1,15 +1,15 @@
 //! Long values, large transactions and deletions by prefix, with and without long commands.
 
-use std::thread;
 use std::time::Duration;
 
 use coracle::message::{Answer, Message, Reply};
 use coracle_machines::store::MAX_VALUE_BYTES;
 use coracle_server::decode_token;
-use coracle_server::limits::COMMAND_BYTES;
+use coracle_server::limits::{COMMAND_BYTES, SHORT_BYTES};
 use coracle_store::{
     Applied, Change, Client, EventKind, Refusal, STANDARD_CAPACITY, Store, StoreError, direct,
 };
+use coracle_udp::waiting::until;
 
 use crate::cluster::{Cluster, Loss};
 use crate::next;
@@ -34,23 +34,14 @@ fn sets(count: usize) -> Change {
     (0..count).fold(Change::new(), |change, number| change.set(key(number), [b'v'; 40]))
 }
 
-/// Commits a change, and counts the reports of its progress that name this total.
-fn commit_counting(client: &mut Client, change: &Change, total: usize) -> usize {
-    let (tell, told) = std::sync::mpsc::channel();
-    client.on_progress(move |_, all| tell.send(all).unwrap());
-    client.change(change).unwrap();
-    client.on_progress(|_, _| {});
-    told.iter().filter(|all| *all == total).count()
-}
-
 #[test]
-fn a_value_of_1_mib_is_set_without_uploads_and_read_listed_and_watched() {
+fn a_value_of_1_mib_is_set_read_listed_and_watched() {
     let cluster = Cluster::steady();
     let mut client = patient(&cluster);
     let mut watch = client.watch("", true, None).unwrap();
     let value = pattern(MAX_VALUE_BYTES);
     let change = Change::new().set("long", value.clone());
-    assert_eq!(commit_counting(&mut client, &change, value.len()), 0, "uploads count the value");
+    client.change(&change).unwrap();
     assert!(client.value("long").unwrap() == Some(value.clone()));
     assert!(client.list("", |_| {}).unwrap().items[0].value.whole() == Some(&value[..]));
     assert_eq!(client.page("", None, 5).unwrap().items[0].value.whole(), None);
@@ -123,17 +114,12 @@ fn the_token_of_a_long_change_tells_whether_it_took_effect() {
 }
 
 #[test]
-fn beside_an_old_member_long_values_are_uploaded_and_the_rest_is_refused() {
-    let cluster = Cluster::with_command_bytes([COMMAND_BYTES, COMMAND_BYTES, 0]);
-    let mut client = patient(&cluster);
+fn a_member_with_short_answers_serves_long_values_in_pieces() {
+    let cluster = Cluster::with_command_bytes([COMMAND_BYTES; 3]);
     let value = pattern(20_000);
-    let change = Change::new().set("long", value.clone()).set("short", "1");
-    assert_eq!(commit_counting(&mut client, &change, value.len()), 21);
-    let refused = client.change(&sets(30)).unwrap_err().to_string();
-    assert!(refused.contains("while a member is a board, down or not upgraded"), "{refused}");
-    assert_eq!(client.token(), None);
-
-    let mut client = crate::client(&cluster.addresses[2..]);
+    patient(&cluster).change(&Change::new().set("long", value.clone())).unwrap();
+    let (cluster, place) = with_short_follower(cluster);
+    let mut client = crate::client(&cluster.addresses[place..=place]);
     assert!(client.value("long").unwrap() == Some(value.clone()));
     assert!(client.list("", |_| {}).unwrap().items[0].value.whole() == Some(&value[..]));
     let empty = Store::new(Default::default(), STANDARD_CAPACITY);
@@ -141,26 +127,39 @@ fn beside_an_old_member_long_values_are_uploaded_and_the_rest_is_refused() {
     assert!(*copy.get(b"long", 0).unwrap().value == *value);
 }
 
-/// The store keeps only 16 uploads.
+/// Restarts a follower with a limit below the long value, and returns its place.
+fn with_short_follower(mut cluster: Cluster) -> (Cluster, usize) {
+    let place = (cluster.leader() + 1) % 3;
+    cluster.kill(place);
+    cluster.command_bytes[place] = 4096;
+    cluster.members[place] = cluster.member(place);
+    (cluster, place)
+}
+
+/// The leader cannot tell such a member from a board, which would stop at a long command.
 #[test]
-fn many_clients_upload_side_by_side() {
-    let cluster = Cluster::with_command_bytes([0; 3]);
-    let clients: Vec<Client> = (0..32).map(|_| patient(&cluster)).collect();
-    let start = std::sync::Barrier::new(clients.len());
-    thread::scope(|scope| {
-        for (number, mut client) in clients.into_iter().enumerate() {
-            let start = &start;
-            scope.spawn(move || {
-                start.wait();
-                client.change(&Change::new().set(key(number), pattern(20_000))).unwrap();
-            });
-        }
-    });
-    assert_eq!(patient(&cluster).outline("", |_| {}).unwrap().items.len(), 32);
+fn a_down_member_without_the_mark_for_long_commands_blocks_them_until_it_has_applied_one() {
+    let mut cluster = Cluster::durable([COMMAND_BYTES, COMMAND_BYTES, 0]);
+    let mut client = patient(&cluster);
+    client.need_versions().unwrap();
+    cluster.members[2].read(|_| ()).unwrap();
+    cluster.kill(2);
+    let long = Change::new().set("long", pattern(20_000));
+    let refused = client.change(&long).unwrap_err();
+    assert!(matches!(refused, StoreError::TooLong { limit: SHORT_BYTES, .. }), "{refused:?}");
+    assert!(refused.to_string().contains("while a member is a board or down"), "{refused}");
+    assert_eq!((client.token(), client.value("long")), (None, Ok(None)));
+    client.change(&Change::new().set("short", "1")).unwrap();
+
+    cluster.command_bytes[2] = COMMAND_BYTES;
+    cluster.members[2] = cluster.member(2);
+    until("the member has confirmed long commands", || client.change(&long).is_ok());
+    cluster.kill(2);
+    client.change(&long).unwrap();
 }
 
 #[test]
-fn a_deletion_in_steps_reports_progress_and_fits_the_commands_of_earlier_versions() {
+fn a_deletion_in_steps_reports_progress_and_fits_short_commands() {
     let cluster = Cluster::with_command_bytes([COMMAND_BYTES, COMMAND_BYTES, 0]);
     let mut client = patient(&cluster);
     for high in 0..130 {

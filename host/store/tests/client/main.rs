@@ -6,11 +6,9 @@ mod deleting;
 mod epochs;
 mod locks;
 mod long;
-mod old_members;
 mod simulated;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -18,8 +16,8 @@ use std::time::{Duration, Instant};
 use cluster::{Cluster, client};
 use coracle_kit::built;
 use coracle_machines::Number;
+use coracle_server::Server;
 use coracle_server::address::loopback;
-use coracle_server::{Failure, Server};
 use coracle_store::{
     Change, Content, Cursor, EventKind, STANDARD_CAPACITY, Store, StoreError, Watch, health,
     lease_index,
@@ -68,7 +66,7 @@ fn a_long_value_is_read_whole_while_others_replace_it() {
 fn a_list_is_as_of_one_version_while_keys_change() {
     list_while_keys_change(&Cluster::start());
     // Without long answers, the list takes many pages.
-    list_while_keys_change(&Cluster::with_command_bytes([0; 3]));
+    list_while_keys_change(&Cluster::with_command_bytes([2048; 3]));
 }
 
 fn list_while_keys_change(cluster: &Cluster) {
@@ -141,32 +139,21 @@ fn watchers_and_leases_outlive_a_leader() {
 }
 
 #[test]
-fn an_uploaded_change_whose_answer_is_lost_takes_effect_once() {
-    let cluster = Cluster::with_command_bytes([0; 3]);
+fn a_change_whose_answer_is_lost_takes_effect_once() {
+    let cluster = Cluster::start();
     let mut client = cluster.client();
     client.need_versions().unwrap();
     client.session().limit(Duration::from_millis(500));
-    let value = vec![b'v'; 5000];
-    let set = |key| Change::new().if_absent(key).set(key, value.clone());
-
-    // While the value is handed over.
-    let is_mute = Arc::clone(&cluster.is_mute);
-    client.on_progress(move |_, _| is_mute.store(true, Ordering::SeqCst));
-    let lost = client.change(&set("early")).unwrap_err();
-    assert!(matches!(lost, StoreError::Failure(Failure::Refused(_))), "{lost}");
+    let value = b"value";
+    let set = |key| Change::new().if_absent(key).set(key, value);
     assert_eq!(client.token(), None);
     assert!(client.retry().is_err());
-    cluster.is_mute.store(false, Ordering::SeqCst);
-    assert_eq!(client.value("early"), Ok(None));
 
-    // When all of it is there.
-    let is_mute = Arc::clone(&cluster.is_mute);
-    client.on_progress(move |done, all| is_mute.store(done == all, Ordering::SeqCst));
+    cluster.is_mute.store(true, Ordering::SeqCst);
     let lost = client.change(&set("late")).unwrap_err();
     assert!(lost.is_unknown(), "{lost}");
     assert!(client.token().is_some());
     assert!(client.retry().unwrap_err().is_unknown(), "still nothing is heard");
-    client.on_progress(|_, _| {});
     cluster.is_mute.store(false, Ordering::SeqCst);
     let applied = client.retry().unwrap();
     let found = client.read("late").unwrap().unwrap();

@@ -30,7 +30,7 @@ impl Run {
         let key = format!("probe/{}", self.fresh());
         let condition = Change::new().if_absent("absent").delete(key.clone());
         let has_versions = self.persist("a condition", || match client.change(&condition) {
-            Err(StoreError::OldMember) if self.awaits_failed_member(healthy) => Ok(false),
+            Err(StoreError::Unsupported) if self.awaits_failed_member(healthy) => Ok(false),
             result => result.map(|_| true),
         });
         if !has_versions {

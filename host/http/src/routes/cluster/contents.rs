@@ -9,26 +9,20 @@ use crate::routes::locks::{holder, waiting};
 
 /// A summary of the replicated state.
 pub struct Contents {
-    /// `None` if the node that answered is of an earlier version.
-    usage: Option<Usage>,
+    usage: Usage,
     locks: Vec<Line>,
     pub has_services: bool,
 }
 
 impl Contents {
     pub fn read(client: &mut Client) -> Result<Self, StoreError> {
-        let usage = match client.usage() {
-            Err(StoreError::OldMember) => None,
-            usage => Some(usage?),
-        };
+        let usage = client.usage()?;
         let has_services = client.has_prefix(coracle_service::PREFIX)?;
         Ok(Self { usage, locks: lines(client, None)?, has_services })
     }
 
     pub fn write(&self, page: &mut Page) {
-        if let Some(usage) = &self.usage {
-            write_usage(page, usage);
-        }
+        write_usage(page, &self.usage);
         write_locks(page, &self.locks);
     }
 }

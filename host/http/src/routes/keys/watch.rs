@@ -200,7 +200,6 @@ impl Position {
         if known == 0 { version.to_string() } else { format!("{version}.{known}") }
     }
 
-    /// The ids of earlier releases have no epoch.
     fn read(id: &[u8]) -> Option<(Self, Option<Epoch>)> {
         let mut parts = id.splitn(2, |byte| *byte == b'.');
         let Version { number: version, epoch } = version(parts.next()?)?;

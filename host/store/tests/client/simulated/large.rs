@@ -28,6 +28,6 @@ fn a_prefix_is_not_deleted_beside_a_member_of_level_2() {
     let cluster = Cluster::<Store>::of_servers([3, 3, 2]);
     let mut client = cluster.client();
     client.change(&Change::new().set("a", "1").set("b", "2")).unwrap();
-    assert_eq!(client.change(&Change::new().delete_prefix("a")), Err(StoreError::OldMember));
+    assert_eq!(client.change(&Change::new().delete_prefix("a")), Err(StoreError::Unsupported));
     assert_eq!((client.list("", |_| {}).unwrap().items.len(), cluster.world().level()), (2, 2));
 }

@@ -81,7 +81,7 @@ pub(super) fn commit(
             Outcome::Applied { epoch, version: applied.version(), returned }
         }
         Err(StoreError::Unmet { .. } | StoreError::Refused(_)) => Outcome::NothingHappened,
-        Err(StoreError::OldMember) if excuses::REFUSED_LEVEL.covers(true) => Outcome::Unknown,
+        Err(StoreError::Unsupported) if excuses::REFUSED_LEVEL.covers(true) => Outcome::Unknown,
         Err(error) if was_unknown || error.is_unknown() => Outcome::Unknown,
         Err(_) => Outcome::NothingHappened,
     };
