@@ -175,11 +175,11 @@ impl Task {
         let outcome = match self {
             Self::Command(command) => {
                 let applied = session.change(&command.0)?;
-                Outcome::of(&command.0, applied, session)?
+                Outcome::of(&command.0, applied, client)?
             }
             Self::Retry(ticket) => {
                 let (command, applied) = session.resume(ticket)?;
-                Outcome::of(&command, applied, session)?
+                Outcome::of(&command, applied, client)?
             }
             Self::Change(transaction) => transaction.run(client)?,
             Self::DeleteInSteps { prefix } => delete::run(prefix, client)?,

@@ -10,7 +10,8 @@ use coracle_store::Store;
 use crate::scene::Scene;
 use crate::sightings::Sightings;
 
-/// The cluster behind a gateway. Its methods are called from several threads, and may block.
+/// The cluster behind a gateway. Its methods are called from several threads. Those for
+/// sessions must not wait for the network.
 pub trait Backend: Send + Sync + 'static {
     /// Opens a session with the cluster.
     ///

@@ -1,45 +1,44 @@
 //! The gateway's access to the cluster.
 //!
-//! The store's requests go to the member in this process, if there is one. Blocking sessions serve
-//! everything else: backends without a member, an epoch's first lock, backups and monitoring, and
-//! all requests during an outage, because a session can find out and report the cause.
+//! A request takes a [`Link`], and runs the store's operations over it. That leads to the member in
+//! this process if there is one, and otherwise through a session. Sessions also serve all requests
+//! during an outage, because they can find out and report its cause.
 
-mod lists;
-mod locks;
+mod link;
 mod member;
 mod sessions;
-mod store;
-mod threads;
 
 use std::io;
 use std::sync::Arc;
 
-use coracle::Status;
-use coracle_store::{Client, CommandError, LocalClient, StoreError};
+use coracle_store::{CommandError, LocalMember, StoreError};
 
 use crate::backend::Backend;
 use crate::batcher::Batcher;
 use crate::budget::{BUFFER_BYTES, Budget, SHORT_BYTES};
-pub use lists::{Entry, Listed};
-pub use locks::{Waiter, lines};
-use member::LimitedClient;
-use sessions::{Purpose, Sessions};
-pub use store::{Done, Outcome};
+pub use link::Link;
+use link::Route;
+use member::Member;
+use sessions::Sessions;
+pub use sessions::{Loan, TIMEOUT};
 
 /// The clients that all requests share.
 pub struct Clients {
-    member: Option<LimitedClient>,
+    member: Option<Member>,
     sessions: Arc<Sessions>,
-    streams: Budget,
+    /// The long values of lists and watches, while they are sent.
+    pub streams: Budget,
     /// The long values that lists keep until they are sent.
-    listed: Budget,
+    pub listed: Budget,
+    /// Long commands in flight. The member and its log each hold a copy of them.
+    pub commands: Budget,
 }
 
 /// Why a request has failed.
 #[derive(Debug)]
 pub enum RequestError {
     /// The client's error, with a token for a retry if the outcome is unknown.
-    Store(StoreError, Option<String>),
+    Store(CommandError),
     /// Too many requests are waiting for the cluster; nothing happened.
     Busy,
     /// No session could be opened; nothing happened.
@@ -49,10 +48,11 @@ pub enum RequestError {
 impl Clients {
     pub fn new(backend: Arc<dyn Backend>) -> Arc<Self> {
         Arc::new(Self {
-            member: backend.member().map(LimitedClient::new),
+            member: backend.member().as_ref().map(Member::new),
             sessions: Sessions::new(backend),
             streams: Budget::new(BUFFER_BYTES, SHORT_BYTES),
             listed: Budget::new(BUFFER_BYTES, SHORT_BYTES),
+            commands: Budget::new(COMMAND_BYTES, SHORT_COMMAND_BYTES),
         })
     }
 
@@ -60,81 +60,70 @@ impl Clients {
         self.sessions.backend()
     }
 
-    /// The client of the member in this process, whatever its state.
-    pub fn local(&self) -> Option<&LocalClient> {
-        self.member.as_ref().map(LimitedClient::client)
-    }
-
-    /// The handle of the member in this process.
-    pub fn member_handle(&self) -> Option<&coracle_server::Handle<coracle_store::Store>> {
-        self.member.as_ref().map(LimitedClient::handle)
+    /// The member in this process, whatever its state.
+    pub fn local(&self) -> Option<&LocalMember> {
+        self.member.as_ref().map(|member| &member.local)
     }
 
     /// The batcher of the member in this process, which the gateway must run.
     pub fn batcher(&self) -> Option<&Batcher> {
-        self.member.as_ref().map(LimitedClient::batcher)
+        self.member.as_ref().map(|member| &member.batcher)
     }
 
-    /// The status of the member in this process, if there is one and it is running.
-    pub async fn local_status(&self) -> Option<Status> {
-        self.member.as_ref()?.handle().begin_status().await.ok()
-    }
-
-    /// The budget for long values in lists and watches.
-    pub const fn streams(&self) -> &Budget {
-        &self.streams
-    }
-
-    /// Runs a read in a session, on a thread where it may block.
+    /// A link for reads, locks and retries, which may work while changes do not.
     ///
     /// # Errors
-    /// Those of `work`, and [`RequestError::Busy`] if no session became free in time.
-    pub async fn with<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&mut Client) -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, RequestError> {
-        self.sessions.run(Purpose::Read, work).await
+    /// If it needs a session, and none is available.
+    pub async fn link(&self) -> Result<Link<'_>, RequestError> {
+        self.link_for(false).await
     }
 
-    /// Like [`with`](Self::with), for a change. After a change has failed, later ones are sent only
-    /// once a no-op succeeds, so most requests during an outage learn that nothing happened.
+    /// A link for changes. After one has failed, later ones are sent only once a no-op succeeds, so
+    /// most requests during an outage learn that nothing happened.
     ///
     /// # Errors
-    /// As for [`with`](Self::with).
-    pub async fn change<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&mut Client) -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, RequestError> {
-        self.sessions.run(Purpose::Change, work).await
+    /// As for [`link`](Self::link).
+    pub async fn writer(&self) -> Result<Link<'_>, RequestError> {
+        self.link_for(true).await
     }
 
-    /// The member, if it should serve reads now.
-    fn reader(&self) -> Option<&LimitedClient> {
-        self.member.as_ref().filter(|member| member.is_connected())
+    /// Borrows a session, for what a member's handle cannot do.
+    ///
+    /// # Errors
+    /// If none is available.
+    pub async fn session(&self) -> Result<Loan, RequestError> {
+        self.sessions.borrow(false).await
     }
 
-    /// The member, if it should serve changes now.
-    fn writer(&self) -> Option<&LimitedClient> {
-        self.reader().filter(|_| !self.sessions.is_silent())
+    /// Like [`link`](Self::link), but always through a session.
+    ///
+    /// # Errors
+    /// If none is available.
+    pub async fn session_link(&self) -> Result<Link<'_>, RequestError> {
+        Ok(Link::new(Route::Session(self.session().await?), None))
     }
 
-    /// Notes the result of a change through the member.
-    fn record<T>(&self, result: Result<T, RequestError>) -> Result<T, RequestError> {
-        if let Err(RequestError::Store(StoreError::Failure(_), _)) = result {
-            self.sessions.note_silence();
-        }
-        result
+    async fn link_for(&self, is_change: bool) -> Result<Link<'_>, RequestError> {
+        let is_outage = is_change && self.sessions.is_silent();
+        let route = match &self.member {
+            Some(member) if member.is_connected() && !is_outage => Route::Member(&member.local),
+            _ => Route::Session(self.sessions.borrow(is_change).await?),
+        };
+        Ok(Link::new(route, is_change.then_some(&self.sessions)))
     }
 }
 
 impl From<StoreError> for RequestError {
     fn from(error: StoreError) -> Self {
-        Self::Store(error, None)
+        Self::Store(error.into())
     }
 }
 
 impl From<CommandError> for RequestError {
-    fn from(CommandError { error, token, .. }: CommandError) -> Self {
-        Self::Store(error, token)
+    fn from(error: CommandError) -> Self {
+        Self::Store(error)
     }
 }
+
+const COMMAND_BYTES: usize = 4 << 20;
+const SHORT_COMMAND_BYTES: usize = 1024;

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use coracle_store::json::Unmet;
-use coracle_store::{Refusal, StoreError};
+use coracle_store::{CommandError, Refusal, StoreError};
 use serde_json::{Value, json};
 
 use crate::clients::RequestError;
@@ -79,10 +79,16 @@ impl From<StoreError> for Problem {
     }
 }
 
+impl From<CommandError> for Problem {
+    fn from(CommandError { error, token }: CommandError) -> Self {
+        Self { token, ..error.into() }
+    }
+}
+
 impl From<RequestError> for Problem {
     fn from(trouble: RequestError) -> Self {
         match trouble {
-            RequestError::Store(error, token) => Self { token, ..error.into() },
+            RequestError::Store(failed) => failed.into(),
             RequestError::Busy => Self::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "too many requests wait for the cluster; nothing happened",

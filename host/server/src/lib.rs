@@ -38,7 +38,7 @@
 //! | your [`Service`] | [`ServiceHandle`] | [`Remote`] |
 //! | your [`Database`] | [`DatabaseHandle`] | [`database::Remote`] |
 //! | your [`coracle::StateMachine`] | [`Handle`] | [`Session`], which blocks |
-//! | the store of `coracle node` | `coracle_store::LocalClient` | `coracle_store::Client`, which blocks |
+//! | the store of `coracle node` | `coracle_store::Client` | `coracle_store::Client`, which blocks |
 //! | any state machine, and you do the I/O | [`coracle::Caller`] | [`coracle::MachineClient`], or [`coracle::Client`] for plain bytes |
 //!
 //! All of them retry, and a retried command takes effect once. Those in the last row need neither

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use coracle_machines::Refusal;
 use coracle_server::{Failure, Report, Session};
-use coracle_store::StoreError;
 use coracle_store::json::Unmet;
+use coracle_store::{Client, Reader, StoreError};
 
 use crate::text::commands::{printable, refusal};
 use crate::text::print::complain;
@@ -42,6 +42,12 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    /// Describes a failed condition, with the key's value if that can be read.
+    pub fn unmet(line: Option<usize>, key: &[u8], version: u64, client: &mut Client) -> Self {
+        let epoch = client.epoch();
+        Self::Unmet(Unmet { line, ..Reader::Session(client).unmet(key.to_vec(), version, epoch) })
+    }
+
     /// The exit status of the command.
     pub fn status(&self) -> ExitCode {
         ExitCode::from(match self {

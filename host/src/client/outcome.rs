@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use coracle::{EntryId, Epoch, NodeId};
 use coracle_machines::store::{Command, Life, Response};
 use coracle_server::Session;
-use coracle_store::json::{Unmet, applied, change, found, tagged};
+use coracle_store::json::{applied, change, found, tagged};
 use coracle_store::{Applied, Client, StoreError, direct};
 use num_bigint::BigInt;
 use serde_json::{Value, json};
@@ -35,7 +35,7 @@ impl Outcome {
     pub fn of(
         command: &[u8],
         (entry, response): (EntryId, Response),
-        session: &mut Session,
+        client: &mut Client,
     ) -> Result<Self, ClientError> {
         let lists = match decode(command) {
             Some(
@@ -48,7 +48,7 @@ impl Outcome {
             StoreError::Unmet { condition, version } => {
                 let unmet = lists.and_then(|(conditions, _)| conditions.iter().nth(condition));
                 let key = unmet.map_or(&[][..], |condition| condition.key);
-                ClientError::Unmet(Unmet::new(None, key, version, session))
+                ClientError::unmet(None, key, version, client)
             }
             error => error.into(),
         })?;

@@ -1,7 +1,6 @@
 //! Sends a transaction, and describes its outcome.
 
 use coracle_machines::store::{MAX_OPERATIONS, MAX_PIECE_BYTES};
-use coracle_store::json::Unmet;
 use coracle_store::{Change, Client, Mutation, Precondition, StoreError};
 
 use super::error::ClientError;
@@ -29,7 +28,7 @@ impl Transaction {
             StoreError::Unmet { condition, version } => {
                 let line = self.lines.get(condition).copied();
                 let key = self.change.conditions.get(condition).map_or(&[][..], |(key, _)| key);
-                ClientError::Unmet(Unmet::new(line, key, version, client.session()))
+                ClientError::unmet(line, key, version, client)
             }
             error => error.into(),
         })?;

@@ -1,6 +1,6 @@
 //! The results of changes, reads, lists and watches.
 
-use coracle::EntryId;
+use coracle::{EntryId, Epoch};
 use coracle_machines::store::Life;
 
 use crate::machine::Place;
@@ -120,4 +120,19 @@ impl EventKind {
             Self::Ended => "expired",
         }
     }
+}
+
+/// A condition that did not hold.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unmet {
+    /// Its line in the input, if it has one.
+    pub line: Option<usize>,
+    /// Its key.
+    pub key: Vec<u8>,
+    /// The key's actual version, or zero if it was not set.
+    pub version: u64,
+    /// The value at that version, if it is short and still in the history.
+    pub value: Option<Vec<u8>>,
+    /// The epoch of the version.
+    pub epoch: Option<Epoch>,
 }

@@ -1,36 +1,24 @@
-//! The client's logic without I/O, for programs that run a member and use it directly.
-//!
-//! They submit the commands that this module encodes, and read with [`Store::get`],
-//! [`Store::page`] and [`Store::changes_since`]. [`Client`](crate::Client) uses the same functions.
-//!
-//! [`Store::get`]: crate::Store::get
-//! [`Store::page`]: crate::Store::page
-//! [`Store::changes_since`]: crate::Store::changes_since
+//! Encodes changes as commands, and decodes their responses.
 
 use std::time::Duration;
 
 use coracle::{EntryId, Epoch};
 use coracle_machines::Refusal;
 use coracle_machines::store::{
-    Answer, Command, Condition, Expected, LeaseId, Life, List, MAX_KEY_BYTES, MAX_OPERATIONS,
-    MAX_VALUE_BYTES, Operation, Query, Response, Value,
+    Command, Condition, Expected, Life, List, MAX_KEY_BYTES, MAX_OPERATIONS, MAX_VALUE_BYTES,
+    Operation, Response, Value,
 };
-use coracle_server::Failure;
 use serde::Serialize;
 
-use crate::encoding::{counted_on, encode, milliseconds, size};
-use crate::{
-    Applied, Change, Content, Event, EventKind, Found, Item, Mutation, Precondition, StoreError,
-    lease_id, lease_index,
-};
-
-pub use crate::machine::{Changes, Recorded, Stored};
+use crate::encoding::{encode, milliseconds, size};
+use crate::numbers::{lease_id, lease_index};
+use crate::{Applied, Change, Mutation, Precondition, StoreError};
 
 /// The epoch that a change's conditions name, if any.
 ///
 /// # Errors
 /// [`StoreError::OtherEpoch`] if they name several.
-pub fn named_epoch(change: &Change) -> Result<Option<Epoch>, StoreError> {
+pub(crate) fn named_epoch(change: &Change) -> Result<Option<Epoch>, StoreError> {
     let mut named = change.conditions.iter().filter_map(|(_, is)| match is {
         Precondition::VersionIn(_, epoch) => Some(*epoch),
         Precondition::Absent
@@ -42,35 +30,12 @@ pub fn named_epoch(change: &Change) -> Result<Option<Epoch>, StoreError> {
     if named.all(|epoch| Some(epoch) == first) { Ok(first) } else { Err(StoreError::OtherEpoch) }
 }
 
-/// The only epoch in which a change may take effect: the one that it names, or else `current` if it
-/// refers to versions or leases.
-///
-/// # Errors
-/// As for [`named_epoch`].
-pub fn bound_epoch(change: &Change, current: Option<Epoch>) -> Result<Option<Epoch>, StoreError> {
-    Ok(named_epoch(change)?.or(current.filter(|_| change.has_indexes())))
-}
-
-/// Encodes a change for its [epoch](bound_epoch), as one command of the lowest possible level.
+/// Encodes a change as one command of the lowest possible level. Its leases belong to `epoch`.
 ///
 /// # Errors
 /// If a key or a value is too long.
 pub fn encode_change(change: &Change, epoch: Option<Epoch>) -> Result<Vec<u8>, StoreError> {
     encode_parts(&conditions(&change.conditions), &operations(change, epoch))
-}
-
-/// Like [`encode_change`], for a change that sets one key to a borrowed value.
-///
-/// # Errors
-/// If the key or the value is too long.
-pub fn encode_set(
-    key: &[u8],
-    value: &[u8],
-    life: Life,
-    conditions: &[(Vec<u8>, Precondition)],
-    epoch: Option<Epoch>,
-) -> Result<Vec<u8>, StoreError> {
-    encode_parts(&self::conditions(conditions), &[set(key, value, life, epoch)])
 }
 
 /// Encodes a command that only raises the cluster to level 2.
@@ -83,30 +48,6 @@ pub fn encode_raise() -> Vec<u8> {
 #[must_use]
 pub fn encode_lease(span: Duration) -> Vec<u8> {
     encode(&Command::Lease { span: milliseconds(span) })
-}
-
-/// Encodes the revocation of a lease, which must take effect only in `epoch`.
-#[must_use]
-pub fn encode_release(lease: LeaseId, epoch: Epoch) -> Vec<u8> {
-    encode(&Command::Release(lease_index(lease, epoch)))
-}
-
-/// Encodes the query that renews a lease in `epoch`.
-#[must_use]
-pub fn encode_renewal(lease: LeaseId, epoch: Epoch) -> Vec<u8> {
-    encode(&Query::<&[u8]>::Renew(lease_index(lease, epoch)))
-}
-
-/// Decodes the answer to a renewal: how long the lease can be relied on, counted from before the
-/// query was sent, or `None` if it has ended.
-///
-/// # Errors
-/// If the bytes are not such an answer.
-pub fn renewed(answer: &[u8]) -> Result<Option<Duration>, StoreError> {
-    let Ok(Answer::Lease(span)) = postcard::from_bytes(answer) else {
-        return Err(Failure::unknown_answer().into());
-    };
-    Ok(span.map(Duration::from_millis).map(counted_on))
 }
 
 /// The command that stands for a long one in a retry token. If the long one has not taken effect,
@@ -144,44 +85,13 @@ pub fn applied(entry: EntryId, response: Response) -> Result<Applied, StoreError
     }
 }
 
-impl StoreError {
-    /// The error for a change whose command has `bytes`, more than `limit`.
-    pub(crate) fn too_long(change: &Change, bytes: usize, limit: usize) -> Self {
-        let (conditions, operations) = (conditions(&change.conditions), operations(change, None));
-        let conditions = (1..).zip(&conditions).map(|(place, it)| (size(it), "condition", place));
-        let operations = (1..).zip(&operations).map(|(place, it)| (size(it), "operation", place));
-        let longest = conditions.chain(operations).max_by_key(|(bytes, ..)| *bytes);
-        let part = longest.map(|(bytes, kind, place)| format!("{kind} {place} with {bytes} bytes"));
-        Self::TooLong { part: part.unwrap_or_default(), bytes, limit }
-    }
-}
-
-impl Stored {
-    /// Copies it into an item of a list.
-    #[must_use]
-    pub fn to_item(&self) -> Item {
-        let value = Content::Whole(self.value.to_vec());
-        Item { key: self.key.to_vec(), version: self.version, value }
-    }
-
-    /// Copies its value, with the id that its lease has in `epoch`.
-    #[must_use]
-    pub fn to_found(&self, epoch: Option<Epoch>) -> Found {
-        Found { value: self.value.to_vec(), version: self.version, life: named(self.life, epoch) }
-    }
-}
-
-impl Recorded {
-    /// Copies it into an event of a watch.
-    #[must_use]
-    pub fn to_event(&self) -> Event {
-        let what = match &self.value {
-            Some(value) => EventKind::Set(Content::Whole(value.to_vec())),
-            None if self.has_expired => EventKind::Ended,
-            None => EventKind::Deleted,
-        };
-        Event { version: self.version, key: self.key.to_vec(), what, place: self.place }
-    }
+/// Describes the longest condition or operation of a change.
+pub(crate) fn longest_part(change: &Change) -> String {
+    let (conditions, operations) = (conditions(&change.conditions), operations(change, None));
+    let conditions = (1..).zip(&conditions).map(|(place, it)| (size(it), "condition", place));
+    let operations = (1..).zip(&operations).map(|(place, it)| (size(it), "operation", place));
+    let longest = conditions.chain(operations).max_by_key(|(bytes, ..)| *bytes);
+    longest.map_or_default(|(bytes, kind, place)| format!("{kind} {place} with {bytes} bytes"))
 }
 
 /// Replaces a lease's index with the id that clients know it by.
@@ -192,7 +102,7 @@ pub(crate) const fn named(life: Life, epoch: Option<Epoch>) -> Life {
     }
 }
 
-pub(crate) fn conditions(conditions: &[(Vec<u8>, Precondition)]) -> Vec<Condition<'_>> {
+fn conditions(conditions: &[(Vec<u8>, Precondition)]) -> Vec<Condition<'_>> {
     let converted = conditions.iter().map(|(key, is)| {
         let is = match is {
             Precondition::Absent => Expected::Absent,
@@ -207,7 +117,7 @@ pub(crate) fn conditions(conditions: &[(Vec<u8>, Precondition)]) -> Vec<Conditio
     converted.collect()
 }
 
-pub(crate) fn operations(change: &Change, epoch: Option<Epoch>) -> Vec<Operation<'_>> {
+fn operations(change: &Change, epoch: Option<Epoch>) -> Vec<Operation<'_>> {
     let converted = change.operations.iter().map(|operation| match operation {
         Mutation::Set { key, value, life } => set(key, value, *life, epoch),
         Mutation::Delete { key } => Operation::Delete { key },
@@ -261,7 +171,7 @@ fn check(operation: &Operation<'_>) -> Result<(), Refusal> {
 
 /// Encodes a `Change`, or a `Transaction` if that is needed. It writes the lists in place, since a
 /// [`List`] would copy every value twice.
-pub(crate) fn encode_lists(conditions: &[Condition<'_>], operations: &[Operation<'_>]) -> Vec<u8> {
+fn encode_lists(conditions: &[Condition<'_>], operations: &[Operation<'_>]) -> Vec<u8> {
     let is_change = conditions.len().max(operations.len()) <= MAX_OPERATIONS
         && operations.iter().all(|operation| operation.key().is_some());
     let mut command = encode(&if is_change {

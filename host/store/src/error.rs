@@ -64,6 +64,10 @@ impl StoreError {
     pub const fn is_unknown(&self) -> bool {
         matches!(self, Self::Failure(Failure::Unknown(_)))
     }
+
+    pub(crate) fn too_long(bytes: usize, limit: usize) -> Self {
+        Self::TooLong { part: "the command".to_owned(), bytes, limit }
+    }
 }
 
 impl fmt::Display for StoreError {

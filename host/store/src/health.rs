@@ -152,15 +152,13 @@ pub fn check(client: &mut Client, limit: Duration) -> Health {
     if limit >= MIN_STALL && health.problems.iter().all(|it| it.severity < Severity::Critical) {
         health.problems.extend(stall(client.session(), &observed, limit));
     }
-    if let Some(leader) = observed.leader().filter(|_| health.leader.is_some()) {
-        // Listing locks would raise the level, and below level 2 there are none.
-        let has_locks = leader.upgrade.is_some_and(|upgrade| upgrade.level >= 2);
+    if observed.leader().is_some() && health.leader.is_some() {
         let mut other = match client_of_ready_servers(client.session(), &observed) {
             Ok(other) => other,
             Err(error) => return Health::unknown(error.to_string()),
         };
         let client = other.as_mut().unwrap_or(client);
-        if let Err(error) = health.read_store(client, has_locks) {
+        if let Err(error) = health.read_store(client) {
             let has_timed_out = client.session().cause().is_some();
             // A cluster that runs a named state machine has no store.
             if has_timed_out || client.session().check_name().is_ok() {
@@ -292,14 +290,14 @@ impl Health {
         *self = std::mem::take(self).concluded();
     }
 
-    fn read_store(&mut self, client: &mut Client, has_locks: bool) -> Result<(), StoreError> {
+    fn read_store(&mut self, client: &mut Client) -> Result<(), StoreError> {
         self.store = match client.usage() {
             // The cluster runs another state machine.
             Err(StoreError::Unsupported) => None,
             usage => Some(usage?),
         };
         self.problems.extend(self.store.as_ref().and_then(store_problem));
-        let lines = if has_locks { client.lines(None)? } else { Vec::new() };
+        let lines = if self.store.is_some() { client.lines(None)? } else { Vec::new() };
         self.locks = Some(lines.into_iter().map(Lock::from).collect());
         Ok(())
     }

@@ -4,13 +4,11 @@
 //! name.
 
 use coracle::{EntryId, Epoch};
-use coracle_machines::store::{Answer, LeaseId, Life, MAX_PIECE_BYTES, Query};
-use coracle_server::Session;
+use coracle_machines::store::{LeaseId, Life};
 use data_encoding::HEXLOWER;
 use serde_json::{Map, Value, json};
 
-use crate::client::ask;
-use crate::direct::Stored;
+pub use crate::answers::Unmet;
 use crate::{Applied, Content, Event, EventKind, Item, Version};
 
 /// Inserts bytes as text under `name`, or in hexadecimal under `name_hex` if they are not UTF-8.
@@ -106,53 +104,7 @@ fn put_content(object: &mut Map<String, Value>, content: &Content) {
     }
 }
 
-/// A condition that did not hold.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Unmet {
-    /// Its line in the input, if it has one.
-    pub line: Option<usize>,
-    /// Its key.
-    pub key: Vec<u8>,
-    /// The key's actual version, or zero if it was not set.
-    pub version: u64,
-    /// The value at that version, if it is short and still in the history.
-    pub value: Option<Vec<u8>>,
-    /// The epoch of the version.
-    pub epoch: Option<Epoch>,
-}
-
 impl Unmet {
-    /// Describes a failed condition, fetching the key's actual value.
-    pub fn new(line: Option<usize>, key: &[u8], version: u64, session: &mut Session) -> Self {
-        let query = Query::Read { key, offset: 0, version };
-        let take = |answer: Answer<'_>| match answer {
-            Answer::Piece(piece) => {
-                let whole = piece.filter(|it| usize::try_from(it.length) == Ok(it.bytes.len()));
-                Some(whole.map(|piece| piece.bytes.to_vec()))
-            }
-            _ => None,
-        };
-        let epoch = session.epoch();
-        // The value is optional: if it cannot be read, it is omitted rather than shown as empty.
-        let value = if version == 0 { None } else { ask(session, &query, take).ok().flatten() };
-        let value = value.filter(|_| epoch.is_none() || session.epoch() == epoch);
-        Self { line, key: key.to_vec(), version, value, epoch }
-    }
-
-    /// Like [`new`](Self::new), given what the store has for that key and version.
-    #[must_use]
-    pub fn with_value(
-        line: Option<usize>,
-        key: &[u8],
-        version: u64,
-        stored: Option<&Stored>,
-        epoch: Option<Epoch>,
-    ) -> Self {
-        let short = stored.filter(|it| version > 0 && it.value.len() <= MAX_PIECE_BYTES);
-        Self { line, key: key.to_vec(), version, value: short.map(|it| it.value.to_vec()), epoch }
-    }
-
     /// Renders it as JSON.
     #[must_use]
     pub fn json(&self) -> Value {

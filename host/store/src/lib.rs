@@ -50,11 +50,14 @@ mod watches;
 pub use answers::{Applied, Content, Event, EventKind, Found, Item};
 pub use backup::{Backup, BackupError};
 pub use change::{Change, Mutation, Precondition};
+pub use client::transport::{CommandError, Committed, Renewal, Request, Transport, complete};
 pub use client::{Client, LeaseGuard, LeaseKeeper, Listing, Page, Resources, Until, Usage, Watch};
+pub use client::{Entries, Entry, Reader, operations};
 pub use coracle_machines::Refusal;
 pub use coracle_machines::store::{Cursor, LeaseId, Life};
 pub use error::StoreError;
-pub use local::{CommandError, Committed, LocalClient, LocalWatch};
+pub use local::{LocalMember, LocalWatch};
+pub use machine::Stored;
 pub use machine::{INIT_BYTES, Key, STANDARD_CAPACITY, SnapshotProgress, Store, mvcc};
 #[doc(hidden)] // For coracle-host.
 pub use numbers::DISTANT;

@@ -11,16 +11,17 @@ mod claim;
 mod contender;
 mod date;
 mod driver;
+mod exchange;
 mod in_line;
 mod keys;
 mod lines;
-mod local;
 mod opening;
 mod posts;
 mod question;
 mod state;
 #[cfg(test)]
 mod tests;
+mod waiter;
 mod watcher;
 
 use std::sync::Arc;
@@ -40,8 +41,8 @@ pub use contender::{
 pub use date::agreed_date;
 pub use driver::Driver;
 pub use lines::{Line, QueueEntry};
-pub use local::LocalDriver;
 pub use question::{Ask, Question, Reply, Trouble};
+pub use waiter::{Lookout, Waiter};
 pub use watcher::Watcher;
 
 use state::State;

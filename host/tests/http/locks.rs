@@ -160,21 +160,25 @@ fn waiting_requests_are_limited_and_leave_the_line_with_their_clients() {
 
 #[test]
 fn waiters_at_all_nodes_hold_a_lock_one_at_a_time() {
-    let nodes = Cluster::of(3).with(STEADY).serve();
-    with_claim(nodes.web[0], "DELETE", &take(nodes.web[0], "a?who=first"));
+    take_turns(&Cluster::of(3).with(STEADY).serve().web);
+    take_turns(&Cluster::of(3).witness().with(STEADY).serve().web);
+}
+
+fn take_turns(web: &[SocketAddr]) {
+    with_claim(web[0], "DELETE", &take(web[0], "a?who=first"));
     let last_token = Mutex::new(None);
     let contend = |at| {
         let held = take(at, "a?who=next");
         let mut last = last_token.try_lock().expect("two holders at once");
         assert!(held["token"].as_u64() > *last);
         *last = held["token"].as_u64();
-        assert_eq!(with_claim(nodes.web[1], "PUT", &held).status, 200);
+        assert_eq!(with_claim(web[1], "PUT", &held).status, 200);
         drop(last);
-        assert_eq!(with_claim(nodes.web[2], "DELETE", &held).json()["was_held"], true);
+        assert_eq!(with_claim(web[2], "DELETE", &held).json()["was_held"], true);
     };
     // If waiters only polled, the last ones would time out.
     thread::scope(|scope| {
-        for at in nodes.web.iter().cycle().take(90) {
+        for at in web.iter().cycle().take(90) {
             scope.spawn(|| contend(*at));
         }
     });
@@ -182,11 +186,20 @@ fn waiters_at_all_nodes_hold_a_lock_one_at_a_time() {
 
 #[test]
 fn a_lone_server_grants_and_releases_locks_although_it_needs_two_copies() {
+    pass_a_lock_with_one_copy(0);
+}
+
+#[test]
+fn the_witness_of_a_lone_server_grants_and_releases_locks_too() {
+    pass_a_lock_with_one_copy(2);
+}
+
+fn pass_a_lock_with_one_copy(gateway: usize) {
     let mut nodes = Cluster::of(3).witness().durable().with(&["--copies", "2"]).serve();
     // Taken at the other server, so that this one has no session yet.
     let held = take(nodes.web[1], "a?who=first");
     nodes[1].kill();
-    let at = nodes.web[0];
+    let at = nodes.web[gateway];
     nodes.until(0, "it leads alone", |it| it["role"] == "leader" && it["copies"] == 1);
     assert_ne!(send(at, "PUT /v1/kv/key").status, 200);
     assert_eq!(with_claim(at, "DELETE", &held).status, 200);

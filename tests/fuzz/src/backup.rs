@@ -49,7 +49,8 @@ fn check(store: &Store, moment: Moment) {
 fn contents(store: &Store) -> impl PartialEq + std::fmt::Debug {
     let view = store.view();
     let items: Vec<_> = view.items(&KeyRange::ALL).collect();
-    let keys = store.page(b"", None, usize::MAX).0.into_iter().map(|it| it.to_item());
+    let keys =
+        store.page(b"", None, usize::MAX).0.into_iter().map(|it| (it.key, it.version, it.value));
     let integer = postcard::to_vec(&store.query(&Query::Integer)).unwrap();
     (format!("{items:?}"), keys.collect::<Vec<_>>(), store.granted_leases(), integer)
 }

@@ -1,18 +1,20 @@
 //! A pool of blocking clients, each of which serves one request at a time.
 
-use std::io;
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use coracle_machines::store::{Command, Response};
+use coracle_machines::store::{Command, LOCK_PREFIX};
 use coracle_server::Failure;
-use coracle_store::{Client, StoreError};
-use tokio::sync::{Semaphore, oneshot};
+use coracle_store::{
+    Client, CommandError, Committed, Request, StoreError, Transport as _, complete,
+};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::RequestError;
-use super::threads::Threads;
 use crate::backend::Backend;
 
 /// The pool.
@@ -21,27 +23,30 @@ use crate::backend::Backend;
 /// it has too many. So clients are reused, and changes prefer those that already have a session.
 pub struct Sessions {
     backend: Arc<dyn Backend>,
-    idle: Mutex<Vec<Idle>>,
+    idle: Mutex<Vec<Pooled>>,
     permits: Arc<Semaphore>,
-    threads: Threads,
     /// Whether the last change went unanswered.
     is_silent: AtomicBool,
 }
 
-/// A client that is not in use.
-struct Idle {
+struct Pooled {
     client: Client,
-    /// The time of its last change. Without one it has no session in the cluster.
+    /// The time of its last command. Without one it has no session in the cluster.
     changed: Option<Instant>,
 }
 
-/// What a client is needed for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
-    Read,
-    Change,
-    /// To resume a command in another client's session.
-    Resume,
+/// A client that a request has borrowed. It returns to the pool once the request is over and no
+/// thread uses it any more.
+pub struct Loan(Arc<Mutex<Returning>>);
+
+type Returning = DropGuard<Borrowed, fn(Borrowed)>;
+
+struct Borrowed {
+    pooled: Pooled,
+    /// Whether its session belongs to a token, so that it must not be reused.
+    is_spent: bool,
+    sessions: Arc<Sessions>,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Sessions {
@@ -50,7 +55,6 @@ impl Sessions {
             backend,
             idle: Mutex::default(),
             permits: Arc::new(Semaphore::new(MAX_CONCURRENT)),
-            threads: Threads::default(),
             is_silent: AtomicBool::new(false),
         })
     }
@@ -64,112 +68,133 @@ impl Sessions {
         self.is_silent.load(Ordering::Relaxed)
     }
 
-    pub fn note_silence(&self) {
-        self.is_silent.store(true, Ordering::Relaxed);
+    pub fn set_silent(&self, is_silent: bool) {
+        self.is_silent.store(is_silent, Ordering::Relaxed);
     }
 
-    /// Runs `work` with a client, on a thread where it may block.
-    pub async fn run<T: Send + 'static>(
-        self: &Arc<Self>,
-        purpose: Purpose,
-        work: impl FnOnce(&mut Client) -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, RequestError> {
+    /// Lends an idle client, or else a new one.
+    pub async fn borrow(self: &Arc<Self>, is_change: bool) -> Result<Loan, RequestError> {
         let permit = timeout(QUEUE_TIMEOUT, Arc::clone(&self.permits).acquire_owned()).await;
         let Ok(Ok(permit)) = permit else { return Err(RequestError::Busy) };
-        let sessions = Arc::clone(self);
-        let (sender, outcome) = oneshot::channel();
-        let job = move || {
-            let idle = sessions.take(purpose).map_err(RequestError::NoClient);
-            let outcome = idle.and_then(|idle| sessions.execute(purpose, idle, work));
-            drop(permit);
-            // The HTTP client may have disconnected.
-            let _sent = sender.send(outcome);
-        };
-        self.threads.run(Box::new(job)).map_err(RequestError::NoClient)?;
-        outcome.await.unwrap_or_else(|_| {
-            let why = "the request has failed".to_owned();
-            Err(RequestError::Store(Failure::Unknown(why).into(), None))
-        })
-    }
-
-    fn execute<T>(
-        &self,
-        purpose: Purpose,
-        mut idle: Idle,
-        work: impl FnOnce(&mut Client) -> Result<T, StoreError>,
-    ) -> Result<T, RequestError> {
-        if purpose == Purpose::Change
-            && self.needs_probe(&idle)
-            && let Err(failure) = probe(&mut idle.client)
-        {
-            self.note_silence();
-            self.lock().push(idle);
-            return Err(RequestError::Store(failure.into(), None));
-        }
-        let result = work(&mut idle.client);
-        if purpose == Purpose::Change {
-            let is_silent = matches!(result, Err(StoreError::Failure(_)));
-            self.is_silent.store(is_silent, Ordering::Relaxed);
-            idle.changed = Some(Instant::now());
-        }
-        let is_resumed = purpose == Purpose::Resume;
-        let token = match &result {
-            Err(error) if error.is_unknown() && is_resumed => idle.client.session().token(),
-            // The session now belongs to the token, so the client is not reused.
-            Err(error) if error.is_unknown() => idle.client.token(),
-            _ if is_resumed => None,
-            _ => {
-                self.lock().push(idle);
-                None
+        let pooled = match self.take(is_change) {
+            Some(pooled) => pooled,
+            None => {
+                let mut session = self.backend.session().map_err(RequestError::NoClient)?;
+                session.limit_refusals(REFUSAL_LIMIT);
+                Pooled { client: Client::new(session), changed: None }
             }
         };
-        result.map_err(|error| RequestError::Store(error, token))
+        let borrowed =
+            Borrowed { pooled, is_spent: false, sessions: Arc::clone(self), _permit: permit };
+        Ok(Loan(Arc::new(Mutex::new(DropGuard::new(borrowed, Borrowed::give_back)))))
     }
 
-    /// Whether the client's session may have been evicted, or the cluster may be down.
-    fn needs_probe(&self, idle: &Idle) -> bool {
-        idle.changed.is_some_and(|changed| self.is_silent() || changed.elapsed() > MAX_IDLE)
-    }
-
-    fn take(&self, purpose: Purpose) -> io::Result<Idle> {
-        if purpose != Purpose::Resume {
-            let mut idle = self.lock();
-            idle.retain_mut(|idle| !self.backend.is_outdated(idle.client.session()));
-            let fits = |idle: &Idle| idle.changed.is_some() == (purpose == Purpose::Change);
-            // The most recently used one, so that the other sessions can expire.
-            if let Some(position) = idle.iter().rposition(fits).or(idle.len().checked_sub(1)) {
-                return Ok(idle.remove(position));
-            }
-        }
-        let mut session = self.backend.session()?;
-        session.limit(TIMEOUT);
-        session.limit_refusals(REFUSAL_LIMIT);
-        Ok(Idle { client: Client::new(session), changed: None })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Idle>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    fn take(&self, is_change: bool) -> Option<Pooled> {
+        let mut idle = lock(&self.idle);
+        idle.retain_mut(|idle| !self.backend.is_outdated(idle.client.session()));
+        // The most recently used one, so that the other sessions can expire.
+        let fitting = idle.iter().rposition(|idle| idle.changed.is_some() == is_change);
+        fitting.or(idle.len().checked_sub(1)).map(|position| idle.remove(position))
     }
 }
 
-/// Commits a no-op in the client's session. If that has expired, the next change opens another.
-fn probe(client: &mut Client) -> Result<(), Failure> {
-    let nothing = postcard::to_vec(&Command::Sum(0, 0)).unwrap_or_default();
-    let session = client.session();
-    session.limit(PROBE_TIMEOUT);
-    let answered = session.change::<Response>(nothing);
-    session.limit(TIMEOUT);
-    match answered {
-        Err(failure) if session.token().is_some() => Err(failure.unnoticed()),
-        Err(failure @ Failure::Refused(_)) => Err(failure),
-        _ => Ok(()),
+impl Loan {
+    /// Calls a function that does not block with the client.
+    pub fn with<T>(&self, call: impl FnOnce(&mut Client) -> T) -> T {
+        call(&mut lock(&self.0).pooled.client)
     }
+
+    /// Runs reads on a thread where they may block. Each may take as long as `limit`.
+    ///
+    /// # Errors
+    /// Those of `read`.
+    pub async fn read<T: Send + 'static>(
+        &self,
+        limit: Duration,
+        read: impl FnOnce(&mut Client) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        self.run(move |borrowed| {
+            borrowed.pooled.client.session().limit(limit);
+            read(&mut borrowed.pooled.client)
+        })
+        .await
+    }
+
+    pub(super) async fn submit(
+        &self,
+        limit: Duration,
+        request: Request,
+    ) -> Result<Committed, CommandError> {
+        self.run(move |borrowed| borrowed.submit(limit, request)).await
+    }
+
+    async fn run<T: Send + 'static, E: From<StoreError> + Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Borrowed) -> Result<T, E> + Send + 'static,
+    ) -> Result<T, E> {
+        let shared = Arc::clone(&self.0);
+        spawn_blocking(move || work(&mut lock(&shared))).await.unwrap_or_else(|error| {
+            lock(&self.0).is_spent = true;
+            Err(StoreError::from(Failure::Unknown(error.to_string())).into())
+        })
+    }
+}
+
+impl Borrowed {
+    fn submit(&mut self, limit: Duration, request: Request) -> Result<Committed, CommandError> {
+        let needs_copies = matches!(request, Request::Command { needs_copies: true, .. });
+        let is_doubtful = |at: Instant| self.sessions.is_silent() || at.elapsed() > MAX_IDLE;
+        match request {
+            Request::Resume(_) => self.is_spent = true,
+            // Its session may have been evicted, or the cluster may be down.
+            Request::Command { .. } if self.pooled.changed.is_some_and(is_doubtful) => {
+                self.probe(needs_copies)?;
+            }
+            Request::Command { .. } => {}
+        }
+        self.pooled.client.session().limit(limit);
+        self.pooled.changed = Some(Instant::now());
+        let result = complete(self.pooled.client.submit(request));
+        self.is_spent |= result.as_ref().is_err_and(|failed| failed.error.is_unknown());
+        if needs_copies && result.is_ok() {
+            self.sessions.set_silent(false);
+        }
+        result
+    }
+
+    /// Commits a no-op in the client's session. If that has expired, the next command opens another.
+    fn probe(&mut self, needs_copies: bool) -> Result<(), StoreError> {
+        // No lock has this key.
+        let nothing =
+            if needs_copies { Command::Sum(0, 0) } else { Command::Delete { key: LOCK_PREFIX } };
+        let bytes = postcard::to_vec(&nothing).unwrap_or_default();
+        let client = &mut self.pooled.client;
+        client.session().limit(PROBE_TIMEOUT);
+        match complete(client.submit(Request::Command { bytes, epoch: None, needs_copies })) {
+            Err(CommandError { error: StoreError::Failure(failure), token })
+                if token.is_some() || matches!(failure, Failure::Refused(_)) =>
+            {
+                Err(failure.unnoticed().into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn give_back(self) {
+        if !self.is_spent {
+            lock(&self.sessions.idle).push(self.pooled);
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The maximum number of clients in use. Further requests queue.
 const MAX_CONCURRENT: usize = 64;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the cluster may take for one operation.
+/// How long the cluster may take for one request.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 const REFUSAL_LIMIT: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -143,7 +143,9 @@ impl Collector {
 
     /// Asks the member in this process for its state, without the commands in its log.
     fn portray_own_member(&self) {
-        let Some(member) = self.clients.member_handle() else { return };
+        let Some(member) = self.clients.local().map(coracle_store::LocalMember::handle) else {
+            return;
+        };
         let sightings = self.sightings.clone();
         let portrait = member.begin_look(|node| {
             let portrait = Portrait::sketch(node, now_us(), FULL_SPEED).with_log(node, None);

@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 
 use super::Routes;
 use super::parameters::Parameters;
-use crate::clients::Clients;
+use crate::clients::{Clients, TIMEOUT};
 use crate::reply::Problem;
 
 pub(super) fn routes() -> Routes {
@@ -32,7 +32,9 @@ async fn download(
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, "this node is already sending a backup")
     })?;
     // The permit moves along, because the work continues if the client disconnects.
-    let (backup, permit) = clients.with(move |client| Ok((client.backup()?, permit))).await?;
+    let session = clients.session().await?;
+    let (backup, permit) =
+        session.read(TIMEOUT, move |client| Ok((client.backup()?, permit))).await?;
     let name = format!("attachment; filename=\"coracle-{}.backup\"", backup.version());
     let bytes = Bytes::from(backup.into_bytes());
     let headers = [

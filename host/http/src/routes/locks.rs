@@ -3,6 +3,8 @@
 //! A gateway queues for a lock only while a request waits. Once the lock is granted it keeps no state:
 //! the holder renews at any node, so the lock ends with the holder and survives the gateway.
 
+mod steps;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,10 +13,10 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use axum::routing::get;
-use coracle_store::StoreError;
 use coracle_store::lock::{
-    self, Claim, Contender, DEFAULT_HOLD, Line, LockOptions, LockStatus, QueueEntry,
+    self, Claim, Contender, DEFAULT_HOLD, Line, LockOptions, LockStatus, QueueEntry, Waiter,
 };
+use coracle_store::{StoreError, Transport as _, Until};
 use serde_json::{Value, json};
 use tokio::select;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -22,7 +24,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::parameters::{Parameters, decode};
 use super::{Routes, Stopping};
-use crate::clients::{Clients, Waiter};
+use crate::clients::Clients;
 use crate::reply::{Problem, object};
 
 pub(super) fn routes() -> Routes {
@@ -63,14 +65,20 @@ pub fn waiting(line: &Line) -> impl Iterator<Item = &QueueEntry> {
 
 async fn list(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Response, Problem> {
     Parameters::of(&uri)?.end()?;
-    let lines = clients.lines(None).await?;
+    let lines = lines(&clients, None).await?;
     Ok(object(StatusCode::OK, &lines.iter().map(|line| describe(&line.name, Some(line))).collect()))
 }
 
 async fn show(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Response, Problem> {
     let name = name(&uri)?;
     Parameters::of(&uri)?.end()?;
-    Ok(object(StatusCode::OK, &describe(&name, clients.lines(Some(&name)).await?.first())))
+    Ok(object(StatusCode::OK, &describe(&name, lines(&clients, Some(&name)).await?.first())))
+}
+
+/// All locks, or one.
+async fn lines(clients: &Clients, name: Option<&str>) -> Result<Vec<Line>, Problem> {
+    let name = name.map(str::to_owned);
+    Ok(clients.link().await?.fetch(move |reader| reader.lines(name.as_deref())).await?)
 }
 
 /// The form of `coracle hold --list --json`.
@@ -91,23 +99,23 @@ async fn take(
     let (wish, wait) = wish(&uri)?;
     let permit = permits.acquire(wait).await?;
     // This saves a client that polls from writing to the log.
-    if wait.is_zero() && clients.lines(Some(&name)).await?.first().and_then(holder).is_some() {
+    if wait.is_zero() && lines(&clients, Some(&name)).await?.first().and_then(holder).is_some() {
         return Err(not_free(wait));
     }
     let (shared, asked) = (Arc::clone(&clients), name.clone());
     let (sender, outcome) = oneshot::channel();
     // The task outlives a client that disconnects, to give up its place.
     tokio::spawn(async move {
-        match shared.stand_in_line(&asked, wish).await {
-            Ok(waiter) => queue(waiter, wait, sender, stopping).await,
-            Err(error) => _ = sender.send(Err(error.into())),
+        match join(&shared, &asked, &wish).await {
+            Ok(waiter) => queue(&shared, waiter, wait, sender, stopping).await,
+            Err(problem) => _ = sender.send(Err(problem)),
         }
         drop(permit);
     });
     let grant = outcome.await.map_err(|_| unavailable("the node is stopping".to_owned()))??;
     let Some((claim, held)) = grant else {
         // Without a majority, the position in line is stale. This then fails with the cause.
-        clients.lines(Some(&name)).await?;
+        lines(&clients, Some(&name)).await?;
         return Err(not_free(wait));
     };
     // The client counts from before its request, on a clock that may run slower than ours.
@@ -120,7 +128,8 @@ async fn take(
 
 async fn renew(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Response, Problem> {
     let (name, claim) = (name(&uri)?, claim(&uri)?);
-    let valid = milliseconds(clients.renew_claim(&name, claim).await?.unwrap_or_default());
+    let until = claim.renew(&mut clients.link().await?, &name).await?;
+    let valid = milliseconds(until.map_or_default(Until::left));
     if valid == 0 {
         return Err(Problem::new(StatusCode::NOT_FOUND, "the lock is lost: stop using it"));
     }
@@ -129,22 +138,27 @@ async fn renew(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Response
 
 async fn release(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Response, Problem> {
     let (name, claim) = (name(&uri)?, claim(&uri)?);
-    let was_held = clients.release_claim(&name, claim).await?;
+    let was_held = claim.release(&mut clients.link().await?, &name).await?;
     Ok(object(StatusCode::OK, &json!({ "lock": name, "was_held": was_held })))
 }
 
 /// `None` if others are still ahead when the wait is over.
 type Grant = Result<Option<(Claim, lock::Held)>, Problem>;
 
+async fn join(clients: &Clients, name: &str, wish: &LockOptions) -> Result<Waiter, Problem> {
+    Ok(Waiter::new(&mut clients.link().await?, name, wish).await?)
+}
+
 /// Keeps a place until it holds the lock, the wait is over, or the client or the gateway ends.
 async fn queue(
+    clients: &Clients,
     mut waiter: Waiter,
     wait: Duration,
     mut sender: oneshot::Sender<Grant>,
     mut stopping: Stopping,
 ) {
     let is_granted = select! {
-        grant = until_held(&mut waiter, wait) => {
+        grant = until_held(clients, &mut waiter, wait) => {
             let is_held = matches!(grant, Ok(Some(_)));
             sender.send(grant).is_ok() && is_held
         }
@@ -152,10 +166,13 @@ async fn queue(
         // The response waits until the sender is dropped, and the shutdown for the response.
         _ = stopping.0.wait_for(|is_stopping| *is_stopping) => false,
     };
-    waiter.end(is_granted).await;
+    if !is_granted {
+        waiter.leave();
+        while steps::advance(clients, &mut waiter).await {}
+    }
 }
 
-async fn until_held(waiter: &mut Waiter, wait: Duration) -> Grant {
+async fn until_held(clients: &Clients, waiter: &mut Waiter, wait: Duration) -> Grant {
     let end = Instant::now() + wait;
     loop {
         let stand = waiter.stand();
@@ -163,7 +180,7 @@ async fn until_held(waiter: &mut Waiter, wait: Duration) -> Grant {
         let is_over = Instant::now() >= deadline;
         match stand {
             LockStatus::Held(held) => {
-                if let Some(claim) = waiter.detach() {
+                if let Some(claim) = waiter.claim() {
                     return Ok(Some((claim, held)));
                 }
             }
@@ -179,7 +196,7 @@ async fn until_held(waiter: &mut Waiter, wait: Duration) -> Grant {
             LockStatus::Coming | LockStatus::Waiting { .. } | LockStatus::Closed { .. }
                 if !is_over =>
             {
-                let _elapsed = timeout_at(deadline, waiter.advance()).await;
+                let _elapsed = timeout_at(deadline, steps::advance(clients, waiter)).await;
             }
             _ => return Err(unavailable("the cluster did not answer in time".to_owned())),
         }
@@ -235,7 +252,7 @@ fn milliseconds(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Each costs the member a lookup after every commit, or two threads if it uses sessions.
+/// Each costs the member a lookup after every commit, or a thread if there is no member.
 const MAX_WAITING: usize = 64;
 const MIN_TTL: Duration = Duration::from_secs(3);
 const MAX_WAIT: Duration = Duration::from_secs(3600);

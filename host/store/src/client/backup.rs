@@ -40,7 +40,7 @@ impl Client {
 
     /// The servers, starting with one that has just answered a read.
     fn responsive_first(&mut self) -> Result<Vec<Server<SocketAddr>>, StoreError> {
-        self.ask(&Query::Get(&[]), |_| Some(()))?;
+        self.ask(&Query::Get(&[0_u8; 0][..]), |_| Some(()))?;
         let mut servers = self.session.servers().to_vec();
         servers.sort_by_key(|server| server.id != self.session.answered_by());
         Ok(servers)
@@ -151,7 +151,8 @@ impl Download {
     }
 
     fn ask_once(&mut self, step: BackupStep) -> Result<Reply, StoreError> {
-        ask(&mut self.session, &Query::Backup { id: self.id, step }, |answer| match answer {
+        ask(&mut self.session, &Query::<&[u8]>::Backup { id: self.id, step }, |answer| match answer
+        {
             Answer::Chunk(chunk) => Some(Reply::Chunk(chunk.as_ref().to_vec())),
             Answer::Backup(reply) => Some(Reply::Other(reply)),
             _ => None,

@@ -5,14 +5,11 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use coracle_machines::store::{Answer, Command, LeaseId, Query};
+use coracle_machines::store::LeaseId;
 use coracle_server::Failure;
 
 use super::clock::now;
-use super::{Client, StoreError, Until, encode, no_epoch};
-use crate::direct;
-use crate::encoding::counted_on;
-use crate::numbers::{has_offset, lease_id, lease_index};
+use super::{Client, StoreError, Until, complete, operations};
 use crate::shared::Shared;
 
 /// A lease that a background thread keeps alive. Dropping it revokes the lease and deletes its keys.
@@ -91,7 +88,9 @@ impl Client {
     /// If no leader answers.
     pub fn lease_keeper(&mut self, id: LeaseId) -> Result<Option<LeaseKeeper>, StoreError> {
         let mut client = Self::new(self.another()?);
-        let Some((until, span)) = renew(&mut client, id)? else { return Ok(None) };
+        let Some((until, span)) = complete(operations::renew(&mut client, id))? else {
+            return Ok(None);
+        };
         let interval = span / RENEWALS;
         client.session.limit(interval.clamp(MIN_RENEWAL_TIMEOUT, MAX_RENEWAL_TIMEOUT));
         let shared = Arc::new(Shared::new(State { until, is_lost: false, is_dropped: false }));
@@ -108,8 +107,8 @@ impl Client {
     /// # Errors
     /// If the cluster refuses or does not answer. A lease granted without an answer simply expires.
     pub fn lease(&mut self, span: Duration) -> Result<LeaseId, StoreError> {
-        let applied = self.command(&direct::encode_lease(span), None)?;
-        Ok(lease_id(applied.version(), self.epoch().ok_or_else(no_epoch)?))
+        let result = complete(operations::lease(self, span));
+        self.keep_token(result)
     }
 
     /// Renews a lease, and returns how long it is valid, or `None` if it has expired.
@@ -117,7 +116,7 @@ impl Client {
     /// # Errors
     /// If no leader answers; retry then.
     pub fn renew(&mut self, lease: LeaseId) -> Result<Option<Until>, StoreError> {
-        Ok(renew(self, lease)?.map(|(until, _)| until))
+        Ok(complete(operations::renew(self, lease))?.map(|(until, _)| until))
     }
 
     /// Revokes a lease and deletes its keys. Returns whether it still existed.
@@ -125,14 +124,8 @@ impl Client {
     /// # Errors
     /// If the cluster does not answer, and [`StoreError::LeaseOfLock`].
     pub fn release(&mut self, lease: LeaseId) -> Result<bool, StoreError> {
-        let epoch =
-            if has_offset(lease) { Some(self.working_epoch()?) } else { self.known_epoch() };
-        let index = epoch.map_or(lease, |epoch| lease_index(lease, epoch));
-        match self.command(&encode(&Command::Release(index)), epoch) {
-            // At level 2 every member knows the command, so the leader must have rejected it.
-            Err(StoreError::Unsupported) if self.probe()? => Err(StoreError::LeaseOfLock),
-            applied => Ok(applied?.was_set == Some(true)),
-        }
+        let result = complete(operations::release(self, lease));
+        self.keep_token(result)
     }
 }
 
@@ -222,7 +215,7 @@ impl LeaseKeeper {
     }
 
     fn renew(&mut self) {
-        let renewed = renew(&mut self.client, self.id);
+        let renewed = complete(operations::renew(&mut self.client, self.id));
         let now = self.client.session.now();
         match renewed {
             Ok(Some((until, _))) => {
@@ -267,22 +260,6 @@ impl State {
         self.is_lost = left.is_zero();
         left
     }
-}
-
-/// Renews a lease, and returns its deadline and span. The span counts from when the request was
-/// first sent.
-fn renew(client: &mut Client, id: LeaseId) -> Result<Option<(Until, Duration)>, StoreError> {
-    let epoch = client.working_epoch()?;
-    let sent = client.session.now();
-    let span = client.ask(&Query::Renew(lease_index(id, epoch)), |answer| match answer {
-        Answer::Lease(span) => Some(span),
-        _ => None,
-    })?;
-    if client.epoch() != Some(epoch) {
-        return Err(StoreError::FormedAnew);
-    }
-    let until = |span: Duration| (Until(sent.saturating_add(counted_on(span))), span);
-    Ok(span.map(Duration::from_millis).map(until))
 }
 
 /// Renewals per span.

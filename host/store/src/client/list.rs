@@ -58,6 +58,7 @@ impl Client {
         prefix: impl AsRef<[u8]>,
         progress: impl FnMut(usize),
     ) -> Result<Listing, StoreError> {
+        self.need_versions()?;
         self.gather(prefix.as_ref(), progress, true)
     }
 
@@ -84,13 +85,14 @@ impl Client {
         prefix: impl AsRef<[u8]>,
         progress: impl FnMut(usize),
     ) -> Result<Listing, StoreError> {
+        self.need_versions()?;
         self.gather(prefix.as_ref(), progress, false)
     }
 
     /// Lists up to `most` keys with a prefix, starting after `after`.
     ///
-    /// Unlike a [`list`](Self::list), this is not a snapshot: two pages, or parts of a long one,
-    /// may reflect different versions.
+    /// Unless it is the whole list, this is not a snapshot: two pages, or parts of a long one, may
+    /// reflect different versions.
     ///
     /// # Errors
     /// If no node can answer.
@@ -101,29 +103,33 @@ impl Client {
         most: usize,
     ) -> Result<Page, StoreError> {
         self.need_versions()?;
-        let mut page = Page { items: Vec::new(), is_last: false };
-        let mut after = after.map(<[u8]>::to_vec);
-        while page.items.len() < most && !page.is_last {
-            let missing = most - page.items.len();
-            let (more, _) = self.fetch_page(prefix.as_ref(), after.as_deref(), missing, false)?;
-            after = more.items.last().map(|item| item.key.clone()).or(after);
-            page.items.extend(more.items);
-            page.is_last = more.is_last;
-        }
-        page.is_last &= page.items.len() <= most;
-        page.items.truncate(most);
-        Ok(page)
+        Ok(self.page_as_of(prefix.as_ref(), after, most)?.0)
     }
 
-    fn gather(
+    /// Also returns a version up to which the page reflects all changes.
+    pub(super) fn page_as_of(
+        &mut self,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        most: usize,
+    ) -> Result<(Page, u64), StoreError> {
+        let (keys, is_last) = self.pages(prefix, after, most, &mut |_| (), false)?;
+        let is_torn_list = after.is_none() && is_last && !keys.is_consistent;
+        let Listing { at, mut items } =
+            if is_torn_list { self.gather(prefix, |_| (), false)? } else { keys.listing() };
+        let is_last = is_last && items.len() <= most;
+        items.truncate(most);
+        Ok((Page { items, is_last }, at))
+    }
+
+    pub(super) fn gather(
         &mut self,
         prefix: &[u8],
         mut progress: impl FnMut(usize),
         with_values: bool,
     ) -> Result<Listing, StoreError> {
-        self.need_versions()?;
         for _ in 0..MAX_ATTEMPTS {
-            let mut keys = self.all_pages(prefix, &mut progress, with_values)?;
+            let (mut keys, _) = self.pages(prefix, None, usize::MAX, &mut progress, with_values)?;
             let mut is_remembered = keys.is_consistent || self.catch_up(prefix, &mut keys)?;
             while is_remembered {
                 if !with_values || self.read_values(&mut keys)? {
@@ -136,14 +142,17 @@ impl Client {
         Err(StoreError::Restless)
     }
 
-    /// Fetches all pages. Keys may change between them.
-    fn all_pages(
+    /// Fetches pages until they have at least `most` keys, and tells whether those are the last. Keys
+    /// may change between pages.
+    fn pages(
         &mut self,
         prefix: &[u8],
+        after: Option<&[u8]>,
+        most: usize,
         progress: &mut impl FnMut(usize),
         with_values: bool,
-    ) -> Result<Keys, StoreError> {
-        let (mut page, first) = self.fetch_page(prefix, None, usize::MAX, with_values)?;
+    ) -> Result<(Keys, bool), StoreError> {
+        let (mut page, first) = self.fetch_page(prefix, after, most, with_values)?;
         let mut keys =
             Keys { items: BTreeMap::new(), next: cursor_after(first), is_consistent: true };
         loop {
@@ -152,11 +161,12 @@ impl Client {
                 keys.items.insert(item.key, (item.version, item.value));
             }
             progress(keys.items.len());
-            if page.is_last || after.is_none() {
-                return Ok(keys);
+            let missing = most.saturating_sub(keys.items.len());
+            if page.is_last || after.is_none() || missing == 0 {
+                return Ok((keys, page.is_last));
             }
             let at;
-            (page, at) = self.fetch_page(prefix, after.as_deref(), usize::MAX, with_values)?;
+            (page, at) = self.fetch_page(prefix, after.as_deref(), missing, with_values)?;
             keys.is_consistent &= at == first;
         }
     }

@@ -37,7 +37,7 @@ impl Client {
     /// # Errors
     /// If no node answers, and [`StoreError::Unsupported`] if the one that does is a board.
     pub fn resources(&mut self) -> Result<Resources, StoreError> {
-        let resources = self.ask(&Query::Memory, |answer| match answer {
+        let resources = self.ask(&<Query>::Memory, |answer| match answer {
             Answer::Memory { bytes, configured } => {
                 Some(Some(Resources { memory: Some(bytes).filter(|bytes| *bytes > 0), configured }))
             }
@@ -52,7 +52,7 @@ impl Client {
     /// # Errors
     /// If no node answers.
     pub fn usage(&mut self) -> Result<Usage, StoreError> {
-        self.ask(&Query::Usage, |answer| {
+        self.ask(&<Query>::Usage, |answer| {
             let Answer::Usage { used, capacity, leases } = answer else { return None };
             let (max_keys, max_bytes) = (capacity.keys, capacity.bytes);
             Some(Usage { keys: used.keys, max_keys, bytes: used.bytes, max_bytes, leases })

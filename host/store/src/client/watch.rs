@@ -7,9 +7,9 @@ use coracle::Epoch;
 use coracle_machines::store::{Answer, Became, Changed, Cursor, Query};
 use coracle_server::{Failure, Session};
 
-use super::{Client, Content, Fallback, Progress, StoreError, another, ask, no_epoch, value};
+use super::{Client, Fallback, Progress, StoreError, another, ask, value};
 use crate::machine::Place;
-use crate::{Event, EventKind, Version};
+use crate::{Content, Event, EventKind, Version};
 
 /// An iterator over the changes to a key or prefix, each once and in order; see [`Client::watch`].
 ///
@@ -89,7 +89,7 @@ impl Client {
             Answer::Keys { at, .. } => Some(at),
             _ => None,
         })?;
-        let epoch = self.epoch().ok_or_else(no_epoch)?;
+        let epoch = self.epoch().unwrap_or_default();
         if named.is_some_and(|named| named != epoch) {
             return Err(StoreError::OtherEpoch);
         }

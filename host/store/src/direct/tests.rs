@@ -33,7 +33,6 @@ fn a_change_has_the_lowest_possible_level() {
     let old = coracle_machines::Command::Set { key: &key, value: &value };
     let set = encode_change(&Change::new().set(key.clone(), value.clone()), None);
     assert_eq!(set, Ok(encode(&old)));
-    assert_eq!(encode_set(&key, &value, Life::Forever, &[], None), set);
     let old = coracle_machines::Command::Delete { key: &key };
     assert_eq!(encode_change(&Change::new().delete(key.clone()), None), Ok(encode(&old)));
     for change in [
@@ -95,17 +94,18 @@ fn values_pages_and_changes_are_read_from_the_store() {
     let deletion = Change::new().delete_prefix("k/00003").delete_prefix("k/00004");
     assert_eq!(commit(&mut store, &deletion).unwrap().deleted, Some(2));
     assert_eq!(store.get(b"k/00004", 0), None);
-    assert_eq!(store.get(b"k/00004", 1).unwrap().to_found(None).value, [7; 40]);
+    assert_eq!(*store.get(b"k/00004", 1).unwrap().value, [7; 40]);
     let page = |after, most| {
         let (page, is_last) = store.page(b"k/", after, most);
-        (page.iter().map(|it| it.to_item().key[6]).collect::<Vec<_>>(), is_last)
+        (page.iter().map(|it| it.key[6]).collect::<Vec<_>>(), is_last)
     };
     assert_eq!(page(None, 2), (b"01".to_vec(), false));
     assert_eq!(page(Some(b"k/00000"), 2), (b"12".to_vec(), true));
     let first = store.changes_since(b"k/", true, Cursor { version: 1, skip: 0 }, 6).unwrap();
     assert_eq!((first.changes.len(), first.has_more), (6, true));
     let rest = store.changes_since(b"k/", true, first.next, 6).unwrap();
-    let deleted = Event::new(2, b"k/00004".to_vec(), EventKind::Deleted);
-    assert_eq!(rest.changes.iter().map(Recorded::to_event).collect::<Vec<_>>(), [deleted]);
+    let [deleted] = &rest.changes[..] else { panic!("{rest:?}") };
+    assert_eq!((deleted.version, &*deleted.key), (2, &b"k/00004"[..]));
+    assert_eq!((&deleted.value, deleted.has_expired), (&None, false));
     assert_eq!((rest.next, rest.has_more), (Cursor { version: 3, skip: 0 }, false));
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coracle_machines::store::Cursor;
 
-use crate::direct::Recorded;
+use crate::machine::Recorded;
 use crate::{Content, Event, EventKind, Store};
 
 /// Collected after each round of the member's loop, because a few long values can push a change
@@ -64,11 +64,14 @@ impl Entry {
     }
 
     pub(super) fn event(&self) -> Arc<Event> {
-        let mut event = self.change.to_event();
-        if let Some(length) = self.omitted_bytes {
-            event.what = EventKind::Set(Content::Long(length));
-        }
-        Arc::new(event)
+        let Recorded { version, key, value, has_expired, place } = &self.change;
+        let what = match (self.omitted_bytes, value) {
+            (Some(length), _) => EventKind::Set(Content::Long(length)),
+            (None, Some(value)) => EventKind::Set(Content::Whole(value.to_vec())),
+            (None, None) if *has_expired => EventKind::Ended,
+            (None, None) => EventKind::Deleted,
+        };
+        Arc::new(Event { version: *version, key: key.to_vec(), what, place: *place })
     }
 }
 

@@ -16,8 +16,8 @@ use coracle_server::{Failure, Handle, Pending};
 
 use super::backlog::{Backlog, Entry};
 use super::inbox::{Fetched, Inbox};
-use super::{LocalClient, lock};
-use crate::direct::Changes;
+use super::{LocalMember, lock};
+use crate::machine::Changes;
 use crate::watch_index::WatchIndex;
 use crate::{Store, StoreError};
 
@@ -64,13 +64,13 @@ impl Subscription {
 impl Feed {
     /// Starts a feed at `version`, which must not be beyond the member's next one.
     pub(super) fn start(
-        client: &LocalClient,
+        local: &LocalMember,
         epoch: Epoch,
         version: u64,
         first: &Arc<Subscription>,
     ) -> Result<Arc<Self>, StoreError> {
-        let (member, (signal, signals)) = (client.member.clone(), sync_channel(1));
-        let (simulated, signals) = match client.is_simulated {
+        let (member, (signal, signals)) = (local.handle.clone(), sync_channel(1));
+        let (simulated, signals) = match local.is_simulated {
             true => (Some((member.clone(), Mutex::new(signals))), None),
             false => (None, Some(signals)),
         };

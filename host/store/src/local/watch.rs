@@ -3,20 +3,20 @@
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use coracle::Epoch;
 use coracle_machines::Refusal;
 use coracle_machines::store::{Cursor, MAX_KEY_BYTES};
-use coracle_server::Failure;
 
 use super::feed::{Feed, Subscription};
 use super::inbox::Inbox;
-use super::{LocalClient, lock};
+use super::{LocalMember, lock};
 use crate::{Event, StoreError, Version};
 
-/// The changes to a key or prefix, each once and in order; see [`LocalClient::watch`].
+/// The changes to a key or prefix, each once and in order; see [`LocalMember::watch`].
 ///
-/// All watches of a client share one thread, so the member's work does not grow with their number.
+/// All watches of a member share one thread, so the member's work does not grow with their number.
 /// A watch buffers about 16 KiB. One that falls further behind continues from the member's history,
 /// and delays nobody.
 #[derive(Debug)]
@@ -26,35 +26,37 @@ pub struct LocalWatch {
     start: u64,
 }
 
-impl LocalClient {
-    /// Watches a key or a prefix, from a version or else from now.
+impl LocalMember {
+    /// Watches a key or a prefix, from a version or else from now. The cluster must be at level 2,
+    /// and the key must not start with a zero byte.
     ///
     /// # Errors
-    /// If no majority answers, if the key is too long or internal, and if the version is
+    /// If no majority answers, if the key is too long, and if the version is
     /// [forgotten](StoreError::Forgotten), [in the future](StoreError::FormedAnew) or
     /// [from another epoch](StoreError::OtherEpoch).
     pub async fn watch(
         &self,
-        key: impl Into<Vec<u8>>,
+        limit: Duration,
+        key: Vec<u8>,
         is_prefix: bool,
         from: Option<Version>,
     ) -> Result<LocalWatch, StoreError> {
-        let key: Arc<[u8]> = key.into().into();
+        let key: Arc<[u8]> = key.into();
         if key.len() > MAX_KEY_BYTES {
             return Err(StoreError::Refused(Refusal::KeyTooLong));
         }
-        if key.first() == Some(&0) {
-            let why = "keys that start with a zero byte are internal, and cannot be watched";
-            return Err(Failure::Refused(why.to_owned()).into());
-        }
-        self.need_versions().await?;
         let wanted = Arc::clone(&key);
-        let read = self.read(move |store| {
+        let read = self.read(limit, move |store, epoch| {
             let now = store.version() + 1;
             let start = Cursor { version: from.map_or(now, |from| from.number), skip: 0 };
-            (now, start.version, store.some_changes_since(&wanted, is_prefix, start, 1).err())
+            (
+                epoch,
+                now,
+                start.version,
+                store.some_changes_since(&wanted, is_prefix, start, 1).err(),
+            )
         });
-        let ((now, start, forgotten), epoch) = read.await?;
+        let (epoch, now, start, forgotten) = read.await?;
         if from.and_then(|from| from.epoch).is_some_and(|named| named != epoch) {
             return Err(StoreError::OtherEpoch);
         }
@@ -73,6 +75,24 @@ impl LocalClient {
         *current = Arc::downgrade(&feed);
         Ok(LocalWatch { feed, subscription, start })
     }
+
+    /// Fetches the value of an event that a watch has given only by its length, or `None` if that has
+    /// left the history.
+    ///
+    /// # Errors
+    /// [`StoreError::FormedAnew`] if the epoch has ended, and a failure if the member has stopped.
+    pub async fn value_of(
+        &self,
+        event: &Event,
+        epoch: Epoch,
+    ) -> Result<Option<Arc<[u8]>>, StoreError> {
+        let (key, version, place) = (event.key.clone(), event.version, event.place);
+        let pending = self.handle.begin_look(move |node| {
+            let is_current = node.raft().hard_state().epoch == epoch;
+            is_current.then(|| node.machine().value_of(&key, version, place))
+        });
+        pending.await?.ok_or(StoreError::FormedAnew)
+    }
 }
 
 impl LocalWatch {
@@ -90,7 +110,7 @@ impl LocalWatch {
 
     /// Waits for the next change. Dropping the future loses nothing.
     ///
-    /// A value over 1 KiB is given only by its length; fetch it with [`LocalClient::value_of`].
+    /// A value over 1 KiB is given only by its length; fetch it with [`LocalMember::value_of`].
     ///
     /// # Errors
     /// Every error is final. After a [`StoreError::Failure`], which means that the member has not
@@ -99,8 +119,7 @@ impl LocalWatch {
         poll_fn(|context| self.poll_next(context)).await
     }
 
-    /// Like [`next`](Self::next), for hand-written futures and streams.
-    pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Arc<Event>, StoreError>> {
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Arc<Event>, StoreError>> {
         let mut inbox = self.subscription.inbox();
         let next = inbox.poll_next(context);
         let must_fetch = next.is_pending() && inbox.begin_fetch();

@@ -17,8 +17,8 @@ use crate::encoding::{encode, milliseconds};
 /// Call [`next`](Self::next) for the next action. Send one request at a time, and pass its outcome
 /// to [`take`](Self::take). All times must come from one clock that keeps running during a suspend.
 ///
-/// All requests must go through one [`coracle::Client`] or `Session`, and an abandoned command must
-/// not be retried there. That keeps an operation from continuing in another epoch.
+/// All requests must go through one session or be bound to one epoch, and an abandoned command must
+/// not be retried. That keeps an operation from continuing in another epoch.
 #[derive(Debug)]
 pub struct Contender {
     /// The key prefix of this lock's places.

@@ -1,17 +1,17 @@
 //! Connects a contender to a session.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use std::{fmt, mem};
 
-use coracle::{Epoch, Status};
-use coracle_machines::store::{Query, Response};
-use coracle_server::{Failure, Session};
+use coracle::Epoch;
+use coracle_server::Session;
 
+use super::exchange::Exchange;
 use super::state::State;
-use super::{Ask, Contender, LockStatus, Next, Question, Reply, Trouble, agreed_date};
-use crate::StoreError;
-use crate::client::read_bytes;
+use super::{Contender, LockStatus, Next};
+use crate::Client;
+use crate::client::transport::{Transport as _, complete};
 use crate::shared::Shared;
 
 /// Queues for a lock and renews it on the caller's thread, using only its session's socket and
@@ -21,46 +21,49 @@ use crate::shared::Shared;
 /// expire.
 pub struct Driver {
     pub(super) shared: Arc<Shared<State>>,
-    session: Session,
-    contender: Contender,
-    /// Replaces the system's wall clock: the date at which the session's clock read zero.
-    date_origin: Option<Duration>,
+    client: Client,
+    exchange: Exchange,
     /// Whether the contender knows that the program is leaving.
     is_leaving: bool,
 }
 
 impl Driver {
-    pub(super) fn new(mut session: Session, contender: Contender) -> Self {
-        session.open_without_copies();
+    pub(super) fn new(session: Session, contender: Contender) -> Self {
         let shared = Arc::new(Shared::new(State::default()));
-        Self { shared, session, contender, date_origin: None, is_leaving: false }
+        let exchange = Exchange { contender, epoch: None, date_origin: None };
+        Self { shared, client: Client::new(session), exchange, is_leaving: false }
     }
 
     /// Sends at most one request and waits for its outcome. Returns the delay before the next call,
     /// or `None` once the place has been given up. Call it earlier if it [is woken](Self::is_woken).
     pub fn step(&mut self) -> Option<Duration> {
-        let now = self.session.now();
+        let now = self.client.now();
         let is_abandoned = self.shared.change(|state| {
-            self.contender.set_watched(now < state.watched_until);
+            self.exchange.contender.set_watched(now < state.watched_until);
             if mem::take(&mut state.is_woken) {
                 state.before = None;
-                self.contender.look();
-                state.woken_by.take().into_iter().for_each(|server| self.session.prefer(server));
+                self.exchange.contender.look();
+                state
+                    .woken_by
+                    .take()
+                    .into_iter()
+                    .for_each(|server| self.client.session().prefer(server));
             }
             self.is_leaving = state.is_leaving;
             state.is_abandoned
         });
         if self.is_leaving {
-            self.contender.leave();
+            self.exchange.contender.leave();
         }
-        match if is_abandoned { Next::Nothing } else { self.contender.next(now) } {
+        match if is_abandoned { Next::Nothing } else { self.exchange.contender.next(now) } {
             Next::Ask(question) => {
                 self.shared.lock().unanswered_since.get_or_insert(now);
-                if self.ask(question) {
+                self.client.session().limit(question.longest);
+                if complete(self.exchange.ask(&mut self.client, question)).is_ok() {
                     self.shared.lock().unanswered_since = None;
                 }
                 // A renewal may be due next, and the program need not wait for that.
-                if let LockStatus::Held(_) = self.contender.stand(self.session.now()) {
+                if let LockStatus::Held(_) = self.exchange.contender.stand(self.client.now()) {
                     self.publish();
                 }
                 Some(Duration::ZERO)
@@ -86,7 +89,7 @@ impl Driver {
     /// The current status. Its times are readings of the session's clock.
     #[must_use]
     pub fn stand(&self) -> LockStatus {
-        let now = self.session.now();
+        let now = self.client.now();
         self.shared.lock().stand(now)
     }
 
@@ -94,13 +97,13 @@ impl Driver {
     /// may differ from the [epoch](crate::Client::epoch) of the client that created it.
     #[must_use]
     pub const fn epoch(&self) -> Option<Epoch> {
-        self.session.query_epoch()
+        self.client.session.query_epoch()
     }
 
     /// How long the cluster has left requests unanswered; zero if none is outstanding.
     #[must_use]
     pub fn silence(&self) -> Duration {
-        let now = self.session.now();
+        let now = self.client.now();
         self.shared.lock().silence(now)
     }
 
@@ -112,7 +115,7 @@ impl Driver {
     /// Uses `date`, the current time since 1970, instead of the system's wall clock. From then on
     /// the date advances with the session's clock.
     pub fn set_date(&mut self, date: Duration) {
-        self.date_origin = Some(date.saturating_sub(self.session.now()));
+        self.exchange.date_origin = Some(date.saturating_sub(self.client.now()));
     }
 
     /// Steps until the place has been given up.
@@ -126,75 +129,26 @@ impl Driver {
     }
 
     fn publish(&self) {
-        let (now, servers) = (self.session.now(), self.session.servers());
-        let answers = servers.iter().position(|it| it.id == self.session.answered_by());
+        let (now, servers) = (self.client.now(), self.client.session.servers());
+        let answers = servers.iter().position(|it| it.id == self.client.session.answered_by());
         self.shared.change(|state| {
-            state.publish(&self.contender, now);
+            state.publish(&self.exchange.contender, now);
             state.servers = servers.iter().map(|server| server.address).collect();
             state.servers.rotate_left(answers.unwrap_or(0));
-            state.epoch = self.session.query_epoch();
+            state.epoch = self.client.session.query_epoch();
         });
     }
 
     const fn has_work(&self, state: &State) -> bool {
         state.is_woken || state.is_abandoned || state.is_leaving != self.is_leaving
     }
-
-    /// Sends a request and passes its outcome to the contender. Returns whether it was answered.
-    fn ask(&mut self, question: Question) -> bool {
-        self.session.limit(question.longest);
-        let sent = self.session.now();
-        let answer;
-        let outcome = match question.ask {
-            Ask::Command(command) => match self.session.try_change::<Response>(command) {
-                Ok(Some((entry, response))) => Ok(Reply::Applied(entry.index.0, response)),
-                Ok(None) | Err(_) => Err(Trouble::Unanswered),
-            },
-            Ask::Query(query) => {
-                self.session.expect_brief_answers(matches!(query, Query::Renew(_)));
-                answer = read_bytes(&mut self.session, &query, |bytes| Some(bytes.to_vec()));
-                match &answer {
-                    Ok(bytes) => match (self.session.query_epoch(), postcard::from_bytes(bytes)) {
-                        (Some(epoch), Ok(answer)) => Ok(Reply::Answered(epoch, answer)),
-                        _ => Err(Trouble::Unanswered),
-                    },
-                    Err(StoreError::FormedAnew) => Err(Trouble::FormedAnew),
-                    Err(_) => Err(Trouble::Unanswered),
-                }
-            }
-            Ask::Status => self.status(question.longest / 2).map_err(|_| Trouble::Unanswered),
-        };
-        let is_answered = outcome.is_ok();
-        self.contender.take(outcome, sent, self.session.now());
-        is_answered
-    }
-
-    /// Fetches a server's status, and the members' date if the contender needs it.
-    fn status(&mut self, limit: Duration) -> Result<Reply<'static>, Failure> {
-        let status = self.session.status_of_any_server()?;
-        let needs_date = self.contender.needs_date(&status);
-        let date = if needs_date { self.members_date(&status, limit)? } else { Duration::ZERO };
-        Ok(Reply::Status(status, date))
-    }
-
-    /// Reads the clocks of the members that answer within `limit`. One has just sent `known`.
-    fn members_date(&mut self, known: &Status, limit: Duration) -> Result<Duration, Failure> {
-        let mut all = self.session.statuses(limit)?;
-        all.retain(|status| status.epoch == known.epoch && status.member.id != known.member.id);
-        let dates = all.iter().chain([known]).filter_map(|status| status.health?.date);
-        let dates: Vec<_> = dates.map(Duration::from_secs).collect();
-        let own = match self.date_origin {
-            Some(origin) => origin.saturating_add(self.session.now()),
-            // A clock before 1970 simply sorts first.
-            None => SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
-        };
-        Ok(agreed_date(&dates, own))
-    }
 }
 
 impl fmt::Debug for Driver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Driver").field("contender", &self.contender).finish_non_exhaustive()
+        f.debug_struct("Driver")
+            .field("contender", &self.exchange.contender)
+            .finish_non_exhaustive()
     }
 }
 

@@ -3,8 +3,6 @@
 use coracle::Epoch;
 use coracle_machines::store::{LOCK_MARKER, LOCK_PREFIX};
 
-use crate::Store;
-
 /// The maximum length of a lock's name and of a place's description, in bytes.
 const MAX_BYTES: usize = 128;
 
@@ -51,10 +49,6 @@ pub(super) struct Marker {
 }
 
 impl Marker {
-    pub(super) fn of(store: &Store) -> Self {
-        store.get(MARKER, 0).map(|stored| Self::decode(&stored.value)).unwrap_or_default()
-    }
-
     pub(super) fn encode(self) -> [u8; 16] {
         (u128::from(self.base) << 64 | u128::from(self.epoch.0)).to_le_bytes()
     }

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use coracle::Epoch;
-
 use super::keys::{LOCKS, MARKER, Marker, line, name_of};
-use crate::{Change, Client, LocalClient, StoreError};
+use crate::client::Reader;
+use crate::{Change, Client, StoreError};
 
 /// The queue of one lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,20 +30,13 @@ pub struct QueueEntry {
 }
 
 impl Client {
-    /// Lists the non-empty queues of all locks by name, or only that of `name`.
+    /// Lists the non-empty queues of all locks by name, or only that of `name`. This does not raise
+    /// the cluster's level.
     ///
     /// # Errors
     /// As for [`list`](Self::list).
     pub fn lines(&mut self, name: Option<&str>) -> Result<Vec<Line>, StoreError> {
-        let prefix = name.map_or_else(|| Some(LOCKS.to_vec()), line);
-        let Some(prefix) = prefix else { return Ok(Vec::new()) };
-        let places = self.list(prefix, |_| {})?;
-        let marker = self.read(MARKER)?.map(|found| Marker::decode(&found.value));
-        let places = places
-            .items
-            .iter()
-            .map(|it| (&*it.key, it.value.whole().unwrap_or_default(), it.version));
-        Ok(group(places, marker.unwrap_or_default(), self.session().query_epoch()))
+        Reader::Session(self).lines(name)
     }
 
     /// Releases the places that a dead contender has left in a lock's queue, before they expire.
@@ -65,39 +57,32 @@ impl Client {
     }
 }
 
-impl LocalClient {
-    /// Like [`Client::lines`], but never raises the cluster's level.
+impl Reader<'_> {
+    /// See [`Client::lines`].
     ///
     /// # Errors
-    /// If no majority answers in time.
-    pub async fn lines(&self, name: Option<&str>) -> Result<Vec<Line>, StoreError> {
+    /// As for [`list`](Self::list).
+    pub fn lines(&mut self, name: Option<&str>) -> Result<Vec<Line>, StoreError> {
         let prefix = name.map_or_else(|| Some(LOCKS.to_vec()), line);
         let Some(prefix) = prefix else { return Ok(Vec::new()) };
-        let read =
-            self.read(move |store| (store.page(&prefix, None, usize::MAX).0, Marker::of(store)));
-        let ((places, marker), epoch) = read.await?;
-        Ok(group(places.iter().map(|it| (&*it.key, &*it.value, it.version)), marker, Some(epoch)))
+        let places = self.list(&prefix)?.entries;
+        if places.is_empty() {
+            return Ok(Vec::new());
+        }
+        let marker = self.get(MARKER, 0)?.map_or_default(|stored| Marker::decode(&stored.value));
+        let mut lines: BTreeMap<&str, BTreeMap<_, QueueEntry>> = BTreeMap::new();
+        for place in &places {
+            let Some(name) = name_of(&place.key) else { continue };
+            let who = String::from_utf8_lossy(place.value.as_deref().unwrap_or_default()).into();
+            let entry = QueueEntry { who, token: marker.base.saturating_add(place.version) };
+            lines.entry(name).or_default().insert((place.version, &place.key), entry);
+        }
+        let is_open = self.epoch() == marker.epoch;
+        let lines = lines.into_iter().map(|(name, places)| Line {
+            name: name.to_owned(),
+            is_open,
+            places: places.into_values().collect(),
+        });
+        Ok(lines.collect())
     }
-}
-
-/// Sorts places, given as key, value and version, into their queues.
-fn group<'a>(
-    places: impl Iterator<Item = (&'a [u8], &'a [u8], u64)>,
-    marker: Marker,
-    epoch: Option<Epoch>,
-) -> Vec<Line> {
-    let mut lines: BTreeMap<&str, BTreeMap<_, QueueEntry>> = BTreeMap::new();
-    for (key, who, version) in places {
-        let Some(name) = name_of(key) else { continue };
-        let (who, token) =
-            (String::from_utf8_lossy(who).into(), marker.base.saturating_add(version));
-        lines.entry(name).or_default().insert((version, key), QueueEntry { who, token });
-    }
-    let is_open = epoch == Some(marker.epoch);
-    let lines = lines.into_iter().map(|(name, places)| Line {
-        name: name.to_owned(),
-        is_open,
-        places: places.into_values().collect(),
-    });
-    lines.collect()
 }

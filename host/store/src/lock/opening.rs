@@ -2,10 +2,10 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use coracle_server::Failure;
-
 use super::in_line::DATE_BITS;
 use super::keys::{MARKER, Marker};
+use crate::client::operations;
+use crate::client::transport::complete;
 use crate::{Change, Client, StoreError};
 
 impl Client {
@@ -25,9 +25,7 @@ impl Client {
     /// Like [`open_locks`](Self::open_locks), on this date.
     #[doc(hidden)] // For coracle-host, whose clock may be simulated.
     pub fn open_locks_at(&mut self, date: SystemTime) -> Result<(), StoreError> {
-        self.need_versions()?;
-        let no_epoch = || Failure::Refused("the cluster did not report its epoch".to_owned());
-        let epoch = self.epoch().ok_or_else(no_epoch)?;
+        let epoch = complete(operations::need_versions(self))?;
         let date = date.duration_since(UNIX_EPOCH).unwrap_or_default();
         let marker = Marker { epoch, base: date.as_secs().saturating_mul(1 << DATE_BITS) };
         match self.change(&Change::new().if_absent(MARKER).set(MARKER, marker.encode())) {

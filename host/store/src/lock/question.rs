@@ -16,6 +16,14 @@ pub struct Question {
     pub longest: Duration,
 }
 
+impl Question {
+    /// Whether it goes to other nodes, which a member's handle cannot ask.
+    #[must_use]
+    pub const fn needs_session(&self) -> bool {
+        matches!(self.ask, Ask::Status)
+    }
+}
+
 /// The content of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask {

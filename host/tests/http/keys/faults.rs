@@ -122,3 +122,24 @@ fn every_acknowledged_value_outlives_the_leader() {
         "{found:?}"
     );
 }
+
+#[test]
+fn a_witness_gives_a_token_for_every_command_of_unknown_outcome() {
+    let nodes = Cluster::of(3).witness().serve();
+    let send = |request: &str, body: &str| ask(nodes.web[2], request, &[], body.as_bytes());
+    for (first, request) in [
+        ("POST /v1/integer?add=0", "POST /v1/integer?add=5"),
+        ("PUT /v1/kv/first", "PUT /v1/kv/key?if-absent"),
+        ("POST /v1/leases?ttl=1h", "POST /v1/leases?ttl=1h"),
+    ] {
+        // A command is sent only in an open session.
+        assert!(eventually(|| send(first, "").status == 200));
+        nodes.signal(&[0, 1], Signal::STOP);
+        let unknown = send(request, "");
+        nodes.signal(&[0, 1], Signal::CONT);
+        assert_eq!(unknown.status, 504, "{request}: {unknown:?}");
+        let token = unknown.header("coracle-token").expect(request);
+        assert!(eventually(|| send("POST /v1/retry", token).status == 200), "{request}");
+    }
+    assert_eq!(send("GET /v1/integer", "").text(), "5\n");
+}

@@ -30,7 +30,7 @@ fn write_and_read(at: SocketAddr, clients: u8, rounds: u8, bytes: usize) {
 fn concurrent_requests_take_no_threads_on_the_leader_or_a_follower() {
     let nodes = Cluster::of(3).with(STEADY).serve();
     for (at, process) in nodes.web.iter().zip(nodes.processes()) {
-        let pooled = || threads(process).iter().filter(|name| *name == "http client").count();
+        let pooled = || threads(process).iter().filter(|name| *name == "http").count();
         // A slow first election is waited for in a session.
         let before = pooled();
         write_and_read(*at, 100, 2, 16);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use coracle::TableLimits;
 use coracle_product::{Sim, Spec, Trace};
 use coracle_server::{Submission, Submitted};
-use coracle_store::{Change, LeaseId, direct};
+use coracle_store::{Change, direct, mvcc};
 
 use crate::{SECOND, hand_to, status, two_and_a_witness, until_leader, until_settled};
 
@@ -174,7 +174,7 @@ fn leases_work_while_writes_wait_for_a_second_copy() {
         member.submit(grant).then(move |it| {
             granted.send(matches!(it, Ok(Submitted::Applied { .. }))).unwrap();
         });
-        let renewal = direct::encode_renewal(LeaseId(1), status(sim, 1).epoch);
+        let renewal = mvcc::encode_renewal(1);
         member.begin_renewal_within(SECOND, renewal).then(move |it| {
             sender.send(matches!(it, Ok(Submitted::Applied { .. }))).unwrap();
         });

@@ -107,7 +107,7 @@ fn a_stalled_stream_makes_way_for_one_that_waits() {
     let clients = Clients::new(Arc::new(NoCluster));
     let shared = Arc::clone(&clients);
     let long = async move || {
-        let part = shared.streams().reserve(LONG).await.attach(vec![b'x'; LONG]);
+        let part = shared.streams.reserve(LONG).await.attach(vec![b'x'; LONG]);
         Body::from_stream(once(async { Ok::<_, std::io::Error>(part) }))
     };
     let routes = Dispatcher::with_store(Router::new().route("/long", get(long)), clients);

@@ -4,7 +4,6 @@ use coracle_store::lock::Line;
 use coracle_store::{Client, StoreError, Usage};
 
 use super::exposition::Page;
-use crate::clients::lines;
 use crate::routes::locks::{holder, waiting};
 
 /// A summary of the replicated state.
@@ -18,7 +17,7 @@ impl Contents {
     pub fn read(client: &mut Client) -> Result<Self, StoreError> {
         let usage = client.usage()?;
         let has_services = client.has_prefix(coracle_service::PREFIX)?;
-        Ok(Self { usage, locks: lines(client, None)?, has_services })
+        Ok(Self { usage, locks: client.lines(None)?, has_services })
     }
 
     pub fn write(&self, page: &mut Page) {

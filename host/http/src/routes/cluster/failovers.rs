@@ -13,7 +13,7 @@ use serde::Serialize;
 use tokio::time::sleep;
 
 use super::cached::CachedQuery;
-use crate::clients::{Clients, lines};
+use crate::clients::{Clients, TIMEOUT};
 use crate::routes::locks::holder;
 
 /// The recent failovers.
@@ -55,12 +55,12 @@ impl Failovers {
     /// Records failovers for as long as the runtime runs.
     pub async fn record(self: Arc<Self>, clients: Arc<Clients>) {
         let status = CachedQuery::new(|client, _| Ok(client.session().status_of_any()?));
-        let locks = CachedQuery::new(|client, _| lines(client, None));
+        let locks = CachedQuery::new(|client, _| client.lines(None));
         let mut read_at = None;
         loop {
             sleep(INTERVAL).await;
             // A node that does not answer is reported by the probes. The next round tries again.
-            let status = match clients.local_status().await {
+            let status = match local_status(&clients).await {
                 Some(local) => Ok(Arc::new(local)),
                 None => status.get(Arc::clone(&clients)).await,
             };
@@ -93,11 +93,17 @@ impl Failovers {
     }
 }
 
+/// The status of the member in this process, if there is one and it is running.
+async fn local_status(clients: &Clients) -> Option<coracle::Status> {
+    clients.local()?.handle().begin_status().await.ok()
+}
+
 /// Whether the local member knows that there are no locks, which saves a session.
 async fn has_no_locks(clients: &Clients) -> bool {
     let Some(local) = clients.local() else { return false };
-    let read = local.read(|store| store.page(LOCK_PREFIX, None, 1).0.is_empty());
-    read.await.is_ok_and(|(is_empty, _)| is_empty)
+    let read =
+        local.fetch(TIMEOUT, |reader| Ok(reader.page(LOCK_PREFIX, None, 1)?.entries.is_empty()));
+    read.await == Ok(true)
 }
 
 impl History {

@@ -6,10 +6,10 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use coracle_machines::LIMIT_BYTES;
-use coracle_machines::store::{Command, Response as Outcome};
-use coracle_store::integer::{parse, to_number};
+use coracle_machines::store::{Command, Query};
+use coracle_store::integer::{parse, to_number, value};
 use coracle_store::json::applied;
-use coracle_store::{Refusal, StoreError};
+use coracle_store::{Reader, Request, Transport as _};
 use serde_json::json;
 
 use crate::clients::Clients;
@@ -24,7 +24,8 @@ pub async fn get(
     let mut parameters = Parameters::of(&uri)?;
     let is_json = parameters.flag("json")? || wants_json(&headers);
     parameters.end()?;
-    let integer = clients.integer().await?;
+    let read = |reader: &mut Reader<'_>| reader.ask(&Query::Integer, |answer| value(&answer));
+    let integer = clients.link().await?.fetch(read).await?.to_string();
     if is_json {
         // A string, since it may exceed the range of JSON numbers.
         return Ok(object(StatusCode::OK, &json!({ "integer": integer })));
@@ -57,8 +58,6 @@ pub async fn change(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Res
         _ => Command::Mul(operand),
     };
     let command = postcard::to_vec(&command).unwrap_or_default();
-    match clients.command(command).await? {
-        (_, Outcome::Refused(why @ Refusal::TooLarge)) => Err(StoreError::Refused(why).into()),
-        (entry, _) => Ok(object(StatusCode::OK, &applied(entry, None))),
-    }
+    let done = clients.writer().await?.submit(Request::new(command)).await?;
+    Ok(object(StatusCode::OK, &applied(done.applied()?.entry, None)))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use coracle_store::LeaseId;
+use coracle_store::{LeaseId, operations};
 use serde_json::json;
 
 use crate::clients::Clients;
@@ -17,7 +17,7 @@ pub async fn grant(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Resp
     let span = parameters.span("ttl")?;
     parameters.end()?;
     let span = span.ok_or_else(|| Problem::bad("a lease needs a duration, such as ?ttl=10s"))?;
-    let LeaseId(id) = clients.grant(span).await?;
+    let LeaseId(id) = operations::lease(&mut clients.writer().await?, span).await?;
     Ok(object(StatusCode::OK, &json!({ "lease": id })))
 }
 
@@ -29,7 +29,8 @@ pub async fn keep_alive(
 ) -> Result<Response, Problem> {
     Parameters::of(&uri)?.end()?;
     let id = read(&id)?;
-    let left = clients.renew(LeaseId(id)).await?.unwrap_or_default();
+    let renewed = operations::renew(&mut clients.link().await?, LeaseId(id)).await?;
+    let left = renewed.map_or_default(|(until, _)| until.left());
     if left.is_zero() {
         return Err(Problem::new(StatusCode::NOT_FOUND, "the lease has ended"));
     }
@@ -44,7 +45,7 @@ pub async fn revoke(
 ) -> Result<Response, Problem> {
     Parameters::of(&uri)?.end()?;
     let id = read(&id)?;
-    let was_there = clients.revoke(LeaseId(id)).await?;
+    let was_there = operations::release(&mut clients.writer().await?, LeaseId(id)).await?;
     Ok(object(StatusCode::OK, &json!({ "lease": id, "was_there": was_there })))
 }
 

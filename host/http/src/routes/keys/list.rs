@@ -10,13 +10,15 @@ use axum::extract::State;
 use axum::http::{HeaderName, HeaderValue, Uri, header};
 use axum::response::{IntoResponse, Response};
 use coracle::Epoch;
-use coracle_store::{Change, Content, Item, StoreError, Version, json};
+use coracle_store::{
+    Change, Entries, Entry, StoreError, Transport as _, Version, json, operations,
+};
 use futures_util::StreamExt as _;
 use futures_util::stream::{iter, try_unfold};
 
 use super::change::{commit, respond};
-use crate::budget::{JSON_EXPANSION, Reservation};
-use crate::clients::{Clients, Entry, Listed, RequestError};
+use crate::budget::{BUFFER_BYTES, JSON_EXPANSION, Reservation};
+use crate::clients::{Clients, RequestError};
 use crate::reply::Problem;
 use crate::routes::parameters::{Parameters, checked};
 
@@ -114,26 +116,55 @@ impl Rest {
     async fn fetch(&mut self) -> Result<u64, RequestError> {
         let most = self.limit.min(PAGE);
         self.reservation = Reservation::default();
-        let (prefix, after) = (self.prefix.clone(), self.after.clone());
-        let Listed { entries, is_last, next, epoch, reservation } =
-            self.clients.page(prefix, after, most, self.with_values).await?;
-        if self.epoch.is_some() && self.epoch != epoch {
+        let (Entries { entries, is_last, next, epoch }, reservation) = self.page(most).await?;
+        if *self.epoch.get_or_insert(epoch) != epoch {
             return Err(StoreError::FormedAnew.into());
         }
-        self.epoch = epoch;
         self.is_snapshot = self.after.is_none() && is_last;
         self.limit -= entries.len();
         self.is_last = is_last || self.limit == 0;
-        self.after = entries.last().map(|entry| entry.key().to_vec()).or(self.after.take());
+        self.after = entries.last().map(|entry| entry.key.to_vec()).or(self.after.take());
         (self.buffered, self.reservation) = (entries.into(), reservation);
         Ok(next)
+    }
+
+    /// Reads up to `most` keys, with their long values if there is memory to keep those.
+    async fn page(&self, most: usize) -> Result<(Entries, Reservation), RequestError> {
+        let mut link = self.clients.link().await?;
+        operations::need_versions(&mut link).await?;
+        let (prefix, after) = (self.prefix.clone(), self.after.clone());
+        let mut page =
+            link.fetch(move |reader| reader.page(&prefix, after.as_deref(), most)).await?;
+        let Some(reservation) = self.reserve_values(&page.entries) else {
+            page.entries.iter_mut().filter(|it| it.is_long()).for_each(|it| it.value = None);
+            return Ok((page, Reservation::default()));
+        };
+        let missing = page.entries.iter().filter(|it| it.value.is_none()).map(|it| it.length).sum();
+        if missing == 0 {
+            return Ok((page, reservation));
+        }
+        // A snapshot fails if a value is replaced before it is read, so it fetches them now.
+        if self.after.is_none() && page.is_last && (..=BUFFER_BYTES).contains(&missing) {
+            let prefix = self.prefix.clone();
+            let all = link.fetch(move |reader| reader.list(&prefix)).await?;
+            // Keys may have been added meanwhile.
+            if all.entries.len() <= most {
+                return Ok((all, reservation));
+            }
+        }
+        Ok((page, Reservation::default()))
+    }
+
+    fn reserve_values(&self, entries: &[Entry]) -> Option<Reservation> {
+        let bytes = entries.iter().filter(|it| it.is_long()).map(|it| it.length).sum();
+        self.with_values.then(|| self.clients.listed.try_resize(Reservation::default(), bytes))?
     }
 
     /// Renders the next part of the body.
     async fn part(&mut self) -> Result<Bytes, RequestError> {
         let (mut text, mut reservation) = (Vec::new(), Reservation::default());
         while text.len() < PART {
-            let Some((mut item, long)) = self.buffered.pop_front().map(Entry::open) else {
+            let Some(mut entry) = self.buffered.pop_front() else {
                 if self.is_last {
                     text.extend(if self.is_begun { &b"\n]\n"[..] } else { b"[]\n" });
                     self.is_ended = true;
@@ -142,38 +173,37 @@ impl Rest {
                 self.fetch().await?;
                 continue;
             };
-            if self.with_values
-                && let Content::Long(length) = item.value
-            {
+            if self.with_values && entry.is_long() {
                 // The text so far is short. Waiting with its reservation could deadlock.
                 drop(reservation);
-                reservation = self.clients.streams().reserve(JSON_EXPANSION * length).await;
-                match long {
-                    Some(value) => item.value = Content::Whole(value.into()),
-                    None if self.complete(&mut item).await? => {}
-                    None => continue,
+                reservation = self.clients.streams.reserve(JSON_EXPANSION * entry.length).await;
+                if entry.value.is_none() {
+                    let Some(whole) = self.complete(entry).await? else { continue };
+                    entry = whole;
                 }
             }
             text.extend(if self.is_begun { b",\n" } else { b"[\n" });
-            let object = json::tagged(json::item(&item, self.with_values), self.epoch);
+            let object = json::tagged(json::item(&entry.to_item(), self.with_values), self.epoch);
             text.extend(object.to_string().into_bytes());
             self.is_begun = true;
         }
         Ok(reservation.attach(text))
     }
 
-    /// Fetches a key's long value. Returns false if the key was deleted meanwhile.
-    async fn complete(&self, item: &mut Item) -> Result<bool, RequestError> {
-        let value = match self.clients.get_listed(item, self.epoch).await? {
-            Some(value) => Some(value),
-            // A later value would show part of a transaction.
-            None if self.is_snapshot => return Err(StoreError::Restless.into()),
-            None => self.clients.get_replacement(item, self.epoch).await?,
-        };
-        let Some(value) = value else { return Ok(false) };
-        item.version = value.details.map_or(item.version, |(version, _)| version);
-        item.value = Content::Whole(value.bytes.into());
-        Ok(true)
+    /// Fetches a key's long value. Returns `None` if the key was deleted meanwhile.
+    async fn complete(&self, entry: Entry) -> Result<Option<Entry>, RequestError> {
+        let (is_snapshot, epoch) = (self.is_snapshot, self.epoch);
+        let mut link = self.clients.link().await?;
+        let read = link.fetch(move |reader| {
+            let stored = match reader.get(&entry.key, entry.version)? {
+                Some(stored) => Some(stored),
+                // A later value would show part of a transaction.
+                None if is_snapshot => return Err(StoreError::Restless),
+                None => reader.get(&entry.key, 0)?,
+            };
+            if Some(reader.epoch()) == epoch { Ok(stored) } else { Err(StoreError::FormedAnew) }
+        });
+        Ok(read.await?.map(Entry::from))
     }
 }
 

@@ -10,9 +10,10 @@ use coracle::{EntryId, Epoch, Ticket};
 use coracle_machines::store::{Command, LeaseId, Response as Outcome};
 use coracle_server::decode_token;
 use coracle_store::json::{applied, change, tagged};
-use coracle_store::{StoreError, direct, lease_id};
+use coracle_store::{Request, StoreError, Transport as _, direct, lease_id};
 use serde_json::{Value, json};
 
+use super::change::describe;
 use crate::clients::Clients;
 use crate::reply::{Problem, object};
 use crate::routes::parameters::Parameters;
@@ -27,8 +28,13 @@ pub async fn retry(
     let ticket = decode_token(&String::from_utf8_lossy(&token)).map_err(Problem::bad)?;
     let command = Ticket::decode(&ticket).map(|ticket| ticket.command().to_vec());
     let command = command.as_deref().and_then(|command| postcard::from_bytes(command).ok());
-    let (entry, outcome, epoch) = clients.resume(ticket, condition_keys(command)).await??;
-    Ok(object(StatusCode::OK, &answer(command, entry, epoch, outcome)?))
+    let mut link = clients.link().await?;
+    let done = link.submit(Request::Resume(ticket)).await?;
+    if let Err(StoreError::Unmet { condition, version }) = done.applied() {
+        let key = condition_key(command, condition).unwrap_or_default().to_vec();
+        return Err(describe(&mut link, key, version, Some(done.epoch)).await.into());
+    }
+    Ok(object(StatusCode::OK, &answer(command, done.entry, Some(done.epoch), done.response)?))
 }
 
 /// Builds the response that the original request would have had.
@@ -59,13 +65,12 @@ fn answer(
     })
 }
 
-fn condition_keys(command: Option<Command<'_>>) -> Vec<Vec<u8>> {
-    let Some(Command::Change { conditions, .. } | Command::Transaction { conditions, .. }) =
-        command
+fn condition_key(command: Option<Command<'_>>, position: usize) -> Option<&[u8]> {
+    let (Command::Change { conditions, .. } | Command::Transaction { conditions, .. }) = command?
     else {
-        return Vec::new();
+        return None;
     };
-    conditions.iter().map(|condition| condition.key.to_vec()).collect()
+    Some(conditions.iter().nth(position)?.key)
 }
 
 #[cfg(test)]

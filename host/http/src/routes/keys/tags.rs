@@ -3,14 +3,14 @@
 use std::fmt::{Arguments, Write as _};
 use std::sync::Arc;
 
-use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use coracle::Epoch;
 use coracle_machines::store::MAX_PIECE_BYTES;
-use coracle_server::Failure;
 use coracle_store::json::Unmet;
-use coracle_store::{Change, Life, Precondition, StoreError, Version};
+use coracle_store::{Change, Life, Precondition, Stored, Transport as _, Version, operations};
 
-use super::change::commit;
-use crate::clients::{Clients, Done, Outcome};
+use super::change::{Done, attempt, commit};
+use crate::clients::Clients;
 use crate::reply::Problem;
 use crate::routes::conditions::{Field, Preconditions, Tag};
 use crate::routes::parameters::{JSON_SUFFIX, version};
@@ -30,6 +30,12 @@ fn quoted(opaque: Arguments<'_>) -> Option<(HeaderName, HeaderValue)> {
     let mut tag = String::with_capacity(48);
     write!(tag, "\"{opaque}\"").ok()?;
     Some((header::ETAG, HeaderValue::try_from(tag).ok()?))
+}
+
+/// Reads a key and the epoch of its version, without raising the cluster's level.
+pub async fn read(clients: &Clients, key: Vec<u8>) -> Result<(Option<Stored>, Epoch), Problem> {
+    let mut link = clients.link().await?;
+    Ok(link.fetch(move |reader| Ok((reader.get(&key, 0)?, reader.epoch()))).await?)
 }
 
 /// The preconditions of a `PUT` or `DELETE`. The tag of either representation names a version.
@@ -57,43 +63,48 @@ impl<'a> Guard<'a> {
     }
 
     /// Commits a change to the key if the preconditions hold at that moment.
-    pub async fn commit(&self, clients: &Clients, mut change: Change) -> Result<Done, Problem> {
+    pub async fn commit(
+        &self,
+        clients: &Arc<Clients>,
+        mut change: Change,
+    ) -> Result<Done, Problem> {
         if let Some(conditions) = self.as_conditions() {
             change.conditions.extend(conditions.map(|is| (self.key.to_vec(), is)));
             return commit(clients, change, &[]).await;
         }
         // The store has neither "or" nor "not": evaluate here, and commit only if the key is unchanged.
-        clients.need_versions().await?;
+        operations::need_versions(&mut clients.writer().await?).await?;
         let (own, mut change) = (change.conditions.len(), Arc::new(change));
         for _ in 0..MAX_ATTEMPTS {
             let unchanged = self.evaluate(clients).await?;
             let conditions = &mut Arc::make_mut(&mut change).conditions;
             conditions.truncate(own);
             conditions.push((self.key.to_vec(), unchanged));
-            match clients.commit(&change).await? {
-                Outcome::Done(done) => return Ok(done),
-                Outcome::Unmet(condition, _) if condition == own => {}
-                Outcome::Unmet(_, unmet) => return Err(unmet.into()),
+            match attempt(clients, &change).await? {
+                Ok(done) => return Ok(done),
+                Err((condition, _)) if condition == own => {}
+                Err((_, unmet)) => return Err(unmet.into()),
             }
         }
         let why = "the key changes too often to evaluate this condition; nothing happened";
-        Err(StoreError::from(Failure::Refused(why.to_owned())).into())
+        Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, why))
     }
 
     /// Checks the preconditions against the key, and returns the condition that it is unchanged.
     async fn evaluate(&self, clients: &Clients) -> Result<Precondition, Problem> {
-        let (value, epoch) = clients.get(self.key).await?;
-        let number = value.as_ref().map(|value| value.details.map_or(0, |(number, _)| number));
+        let (stored, epoch) = read(clients, self.key.to_vec()).await?;
+        let (number, epoch) = (stored.as_ref().map(|stored| stored.version), Some(epoch));
         let is_current = |opaque: &[u8]| {
             version(opaque).is_some_and(|named| {
                 Some(named.number) == number && (named.epoch.is_none() || named.epoch == epoch)
             })
         };
         if !self.preconditions.hold(number.is_some(), is_current) {
-            let mut unmet = Unmet::with_value(None, self.key, number.unwrap_or(0), None, epoch);
-            unmet.value =
-                value.filter(|it| it.bytes.len() <= MAX_PIECE_BYTES).map(|it| it.bytes.into());
-            return Err(unmet.into());
+            let short = stored.filter(|it| it.value.len() <= MAX_PIECE_BYTES);
+            let (key, value) = (self.key.to_vec(), short.map(|it| it.value.to_vec()));
+            return Err(
+                Unmet { line: None, key, version: number.unwrap_or(0), value, epoch }.into()
+            );
         }
         Ok(number.map_or(Precondition::Absent, |number| Version { number, epoch }.into()))
     }

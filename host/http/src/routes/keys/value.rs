@@ -1,21 +1,23 @@
 //! `/v1/kv/KEY`: one key.
 
+use std::sync::Arc;
+
 use axum::body::Bytes;
 use axum::http::header::{self, HeaderName, HeaderValue};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use coracle_store::json::{found, tagged};
-use coracle_store::{Change, LeaseId, Life, Mutation, Precondition, Version};
+use coracle_store::{Change, LeaseId, Life, Mutation, Precondition, Stored, Version};
 
 use super::change::{respond, respond_to_put};
-use super::tags::{self, Guard};
+use super::tags::{self, Guard, read};
 use crate::clients::Clients;
 use crate::reply::{Problem, object, respond_with};
 use crate::routes::parameters::{Parameters, key, wants_json};
 
 /// Serves a `GET`, `HEAD`, `PUT` or `DELETE`.
-pub async fn serve(clients: &Clients, request: &Parts, body: Bytes) -> Response {
+pub async fn serve(clients: &Arc<Clients>, request: &Parts, body: Bytes) -> Response {
     let result = match request.method {
         Method::PUT => change(clients, request, Some(body)).await,
         Method::DELETE => change(clients, request, None).await,
@@ -24,22 +26,25 @@ pub async fn serve(clients: &Clients, request: &Parts, body: Bytes) -> Response 
     result.into_response()
 }
 
-async fn get(clients: &Clients, request: &Parts) -> Result<Response, Problem> {
+async fn get(clients: &Arc<Clients>, request: &Parts) -> Result<Response, Problem> {
     let key = key(&request.uri)?;
     let mut parameters = Parameters::of(&request.uri)?;
     let is_json = parameters.flag("json")? || wants_json(&request.headers);
     parameters.end()?;
-    let (value, epoch) = clients.get(&key).await?;
-    let value = value.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "the key is not set"))?;
-    let details = value.details;
+    let (stored, epoch) = read(clients, key).await?;
+    let not_set = || Problem::new(StatusCode::NOT_FOUND, "the key is not set");
+    let (Stored { key, value, version, life, .. }, epoch) =
+        (stored.ok_or_else(not_set)?, Some(epoch));
+    // Versions are zero below level 2.
+    let details = (version > 0).then_some((version, life));
     let tag = details.and_then(|(number, life)| {
         let version = Version { number, epoch };
         if is_json { tags::json(version, life) } else { tags::raw(version) }
     });
     let mut response = if is_json {
-        object(StatusCode::OK, &tagged(found(&key, Some(&value.bytes), details), epoch))
+        object(StatusCode::OK, &tagged(found(&key, Some(&value), details), epoch))
     } else {
-        respond_with(StatusCode::OK, "application/octet-stream", value.bytes.into())
+        respond_with(StatusCode::OK, "application/octet-stream", Bytes::from_owner(value).into())
     };
     let headers = response.headers_mut();
     headers.extend(tag);
@@ -51,7 +56,7 @@ async fn get(clients: &Clients, request: &Parts) -> Result<Response, Problem> {
 
 /// Sets the key to `value`, or deletes it.
 async fn change(
-    clients: &Clients,
+    clients: &Arc<Clients>,
     request: &Parts,
     value: Option<Bytes>,
 ) -> Result<Response, Problem> {

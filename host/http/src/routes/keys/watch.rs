@@ -13,7 +13,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 use coracle::Epoch;
-use coracle_store::{Content, Event, EventKind, StoreError, Version, json};
+use coracle_store::{CommandError, Content, Event, EventKind, StoreError, Version, json};
 use futures_util::StreamExt as _;
 use futures_util::stream::{iter, unfold};
 use serde_json::json;
@@ -85,12 +85,12 @@ async fn start(
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, why)
     })?;
     let source = Source::open(&clients, target, permit).await.map_err(|error| match error {
-        RequestError::Store(StoreError::FormedAnew, _) => Problem::new(
+        RequestError::Store(CommandError { error: StoreError::FormedAnew, .. }) => Problem::new(
             StatusCode::GONE,
             "the cluster has not reached that version, or was formed again: list the keys, and \
              watch from there",
         ),
-        RequestError::Store(error @ StoreError::OtherEpoch, _) => {
+        RequestError::Store(CommandError { error: error @ StoreError::OtherEpoch, .. }) => {
             Problem::new(StatusCode::GONE, error.to_string())
         }
         other => other.into(),
@@ -157,7 +157,7 @@ impl EventStream {
         let id = self.position.id(epoch);
         match (&event.what, self.clients.local()) {
             (EventKind::Set(Content::Long(_)), Some(local)) => {
-                let data = self.watches.long.render(local, self.clients.streams(), epoch, &event);
+                let data = self.watches.long.render(local, &self.clients.streams, epoch, &event);
                 self.rest = Some(data.await?);
                 Ok(format!("id: {id}\n"))
             }

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use coracle::{Full, Index, Moment, Sink, StateMachine, Time};
-use coracle_machines::store::{self, Answer, Capacity, Life, List, Query, Response};
+use coracle_machines::store::{self, Answer, Capacity, List, Query, Response};
 use coracle_machines::{Number, Refusal};
 use proptest::prelude::*;
 
@@ -93,8 +93,8 @@ proptest! {
                 5 => native(&mut store, &Change::new().set(&**key, "x").set(&**other, "y")),
                 6 => native(&mut store, &Change::new().set("\0hidden", &**key)),
                 7 => {
-                    let set = direct::encode_set(key.as_bytes(), b"t", Life::Span(1), &[], None);
-                    apply(&mut store, &set.unwrap());
+                    let span = std::time::Duration::from_millis(1);
+                    native(&mut store, &Change::new().set_for(&**key, "t", span));
                 }
                 _ => drop(run(&mut store, vec![put(key, "undone", 0), put(other, "", 99)])),
             }

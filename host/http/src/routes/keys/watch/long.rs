@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use axum::body::Bytes;
 use coracle::Epoch;
-use coracle_store::{Content, Event, EventKind, LocalClient, StoreError};
+use coracle_store::{Content, Event, EventKind, LocalMember, StoreError};
 use tokio::sync::OnceCell;
 
 use super::data;
@@ -25,7 +25,7 @@ impl LongEvents {
     /// Renders the `data` line of an event, fetching its value if that is not included.
     pub async fn render(
         &self,
-        local: &LocalClient,
+        local: &LocalMember,
         budget: &Budget,
         epoch: Epoch,
         event: &Event,

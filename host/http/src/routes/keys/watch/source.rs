@@ -5,12 +5,12 @@ use std::thread;
 use std::time::Duration;
 
 use coracle::Epoch;
-use coracle_store::{Event, LocalWatch, StoreError, Version, Watch};
+use coracle_store::{Event, LocalWatch, StoreError, Version, Watch, operations};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::time::timeout;
 
-use crate::clients::{Clients, RequestError};
+use crate::clients::{Clients, RequestError, TIMEOUT};
 
 /// The keys to watch, and the version to start at.
 pub struct Target {
@@ -46,11 +46,13 @@ impl Source {
         permit: OwnedSemaphorePermit,
     ) -> Result<Self, RequestError> {
         if let Some(local) = clients.local() {
-            let watch = local.watch(key, is_prefix, from).await?;
+            operations::need_versions(&mut clients.link().await?).await?;
+            let watch = local.watch(TIMEOUT, key, is_prefix, from).await?;
             let (epoch, start) = (watch.epoch(), watch.start());
             return Ok(Self { epoch, start, changes: Changes::Local { watch, _permit: permit } });
         }
-        let opened = clients.with(move |client| {
+        let session = clients.session().await?;
+        let opened = session.read(TIMEOUT, move |client| {
             let Some(from) = from else { return Ok((client.watch(key, is_prefix, None)?, None)) };
             let mut watch = client.watch_from(key, is_prefix, from)?;
             // A forgotten version should fail the request rather than the stream.

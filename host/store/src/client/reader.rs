@@ -1,0 +1,185 @@
+//! Reads of a member's own store, or through a session.
+
+use std::sync::Arc;
+
+use coracle::{Epoch, StateMachine as _};
+use coracle_machines::store::{Answer, Cursor, MAX_SHOWN_BYTES, Query};
+use coracle_server::Failure;
+
+use super::Client;
+use crate::answers::Unmet;
+use crate::direct::named;
+use crate::machine::{Key, Stored};
+use crate::{Content, Item, Store, StoreError};
+
+/// The source of a [transport](super::transport::Transport::fetch)'s reads. None of them raises the
+/// cluster's level.
+pub enum Reader<'a> {
+    /// A member's store, which is up to date in this epoch. Results share its bytes.
+    Store(&'a Store, Epoch),
+    /// A session, in which each read is a request.
+    Session(&'a mut Client),
+}
+
+/// Keys in order, which may share their bytes with the store.
+#[derive(Debug)]
+pub struct Entries {
+    /// The keys.
+    pub entries: Vec<Entry>,
+    /// Whether no keys follow them.
+    pub is_last: bool,
+    /// The first version that they may not reflect.
+    pub next: u64,
+    /// The epoch of their versions.
+    pub epoch: Epoch,
+}
+
+/// A listed key.
+#[derive(Debug)]
+pub struct Entry {
+    /// The key.
+    pub key: Arc<[u8]>,
+    /// The version at which it was set.
+    pub version: u64,
+    /// The length of its value.
+    pub length: usize,
+    /// Its value, unless that is [long](Self::is_long) and was left out.
+    pub value: Option<Arc<[u8]>>,
+}
+
+impl Reader<'_> {
+    /// The epoch of the last answer. Before the first, it is one that no cluster has.
+    #[must_use]
+    pub fn epoch(&self) -> Epoch {
+        match self {
+            Self::Store(_, epoch) => *epoch,
+            Self::Session(client) => client.epoch().unwrap_or_default(),
+        }
+    }
+
+    /// Runs a query, and extracts a result from its answer.
+    ///
+    /// # Errors
+    /// If no node can answer, or `take` returns `None`.
+    pub fn ask<T>(
+        &mut self,
+        query: &Query<Key>,
+        take: impl Fn(Answer<'_>) -> Option<T>,
+    ) -> Result<T, StoreError> {
+        match self {
+            Self::Store(store, _) => {
+                Ok(take(store.query(query)).ok_or_else(Failure::unknown_answer)?)
+            }
+            Self::Session(client) => client.ask(query, take),
+        }
+    }
+
+    /// Reads the value that a key was given at `version`, or `None` if that has left the history.
+    /// Zero means the current value.
+    ///
+    /// # Errors
+    /// If no node can answer.
+    pub fn get(&mut self, key: &[u8], version: u64) -> Result<Option<Stored>, StoreError> {
+        Ok(match self {
+            Self::Store(store, epoch) => store
+                .get(key, version)
+                .map(|stored| Stored { life: named(stored.life, Some(*epoch)), ..stored }),
+            Self::Session(client) => client.read_at(key, version)?.map(|found| Stored {
+                key: key.into(),
+                value: found.value.into(),
+                version: found.version,
+                life: found.life,
+            }),
+        })
+    }
+
+    /// Lists up to `most` keys with a prefix. If that is the whole list, it is a snapshot. Only a
+    /// store includes long values.
+    ///
+    /// # Errors
+    /// If no node can answer, and [`StoreError::Restless`].
+    pub fn page(
+        &mut self,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        most: usize,
+    ) -> Result<Entries, StoreError> {
+        let (entries, is_last, at) = match self {
+            Self::Store(store, _) => {
+                let (stored, is_last) = store.page(prefix, after, most);
+                (stored.into_iter().map(Entry::from).collect(), is_last, store.version())
+            }
+            Self::Session(client) => {
+                let (page, at) = client.page_as_of(prefix, after, most)?;
+                (page.items.into_iter().map(Entry::from).collect(), page.is_last, at)
+            }
+        };
+        Ok(Entries { entries, is_last, next: at + 1, epoch: self.epoch() })
+    }
+
+    /// Lists all keys with a prefix and their whole values, as of one version.
+    ///
+    /// # Errors
+    /// As for [`page`](Self::page).
+    pub fn list(&mut self, prefix: &[u8]) -> Result<Entries, StoreError> {
+        let Self::Session(client) = self else { return self.page(prefix, None, usize::MAX) };
+        let listing = client.gather(prefix, |_| (), true)?;
+        let entries = listing.items.into_iter().map(Entry::from).collect();
+        Ok(Entries { entries, is_last: true, next: listing.at + 1, epoch: self.epoch() })
+    }
+
+    /// Describes a condition that failed in `epoch`. The value is left out if it cannot be read.
+    pub fn unmet(&mut self, key: Vec<u8>, version: u64, epoch: Option<Epoch>) -> Unmet {
+        let short = |answer: Answer<'_>| {
+            let Answer::Piece(piece) = answer else { return None };
+            let whole = piece.filter(|it| usize::try_from(it.length) == Ok(it.bytes.len()));
+            Some(whole.map(|piece| piece.bytes.to_vec()))
+        };
+        let query = Key::new(&key).map(|key| Query::Read { key, offset: 0, version });
+        let value = query.filter(|_| version > 0).and_then(|it| self.ask(&it, short).ok()?);
+        let value = value.filter(|_| Some(self.epoch()) == epoch);
+        Unmet { line: None, key, version, value, epoch }
+    }
+
+    pub(crate) fn has_versions(&mut self) -> Result<bool, StoreError> {
+        // No history reaches back to version zero, so the answer says where it starts.
+        let all = Query::Changes { key: Key::default(), is_prefix: true, from: Cursor::default() };
+        self.ask(&all, |answer| match answer {
+            Answer::Forgotten { from } => Some(from > 0),
+            Answer::Changes { .. } => Some(true),
+            _ => None,
+        })
+    }
+}
+
+impl Entry {
+    /// Whether its value is too long for a short answer.
+    #[must_use]
+    pub const fn is_long(&self) -> bool {
+        self.length > MAX_SHOWN_BYTES
+    }
+
+    /// Copies it into an item.
+    #[must_use]
+    pub fn to_item(&self) -> Item {
+        let whole = self.value.as_ref().map(|value| Content::Whole(value.to_vec()));
+        let value = whole.unwrap_or(Content::Long(self.length));
+        Item { key: self.key.to_vec(), version: self.version, value }
+    }
+}
+
+impl From<Stored> for Entry {
+    fn from(Stored { key, value, version, .. }: Stored) -> Self {
+        Self { key, version, length: value.len(), value: Some(value) }
+    }
+}
+
+impl From<Item> for Entry {
+    fn from(Item { key, version, value }: Item) -> Self {
+        let (length, value) = match value {
+            Content::Whole(value) => (value.len(), Some(value.into())),
+            Content::Long(length) => (length, None),
+        };
+        Self { key: key.into(), version, length, value }
+    }
+}
