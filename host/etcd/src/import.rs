@@ -165,7 +165,8 @@ impl<'a> Client<'a> {
         let Some(login) = &self.source.login else { return Ok(()) };
         self.token = match self.channel.call(AUTHENTICATE, login, None) {
             Ok(AuthenticateResponse { token, .. }) => Some(token),
-            Err(CallError::Refused(status)) if status.message().ends_with("is not enabled") => None,
+            // Authentication is not enabled. A wrong password is an invalid argument.
+            Err(CallError::Refused(status)) if status.code() == Code::FailedPrecondition => None,
             Err(error) => return Err(self.explain(error)),
         };
         Ok(())
@@ -212,7 +213,8 @@ impl<'a> Client<'a> {
         let remedy = match status.code() {
             Code::PermissionDenied => "; name a --user who may read all keys, such as root",
             Code::OutOfRange => "; stop the clients of etcd, and repeat the command",
-            _ if status.message().ends_with("user name is empty") => "; pass --user",
+            // The requests are well-formed, so what they lack is a user.
+            Code::InvalidArgument if self.source.login.is_none() => "; pass --user",
             _ => "",
         };
         self.failure(&format!("{}{remedy}", status.message()))

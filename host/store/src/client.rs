@@ -18,7 +18,7 @@ mod watch;
 use std::fmt;
 
 use coracle::Epoch;
-use coracle_server::{Failure, Session};
+use coracle_server::Session;
 
 use crate::{Applied, Change, StoreError};
 use fallback::Fallback;
@@ -131,10 +131,10 @@ impl Client {
     /// the original result without applying it again.
     ///
     /// # Errors
-    /// As for [`change`](Self::change).
+    /// As for [`change`](Self::change), and [`StoreError::NothingToRetry`].
     pub fn retry(&mut self) -> Result<Applied, StoreError> {
         if self.token.is_none() {
-            return Err(Failure::Refused("there is no change to retry".to_owned()).into());
+            return Err(StoreError::NothingToRetry);
         }
         let result = self.session.retry().map_err(StoreError::from);
         self.keep_token(self.outcome(result))?.applied()

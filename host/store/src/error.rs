@@ -1,6 +1,7 @@
 //! Errors of store operations.
 
 use std::fmt;
+use std::net::SocketAddr;
 
 use coracle_machines::Refusal;
 use coracle_machines::store::{
@@ -56,6 +57,12 @@ pub enum StoreError {
     /// A deletion in steps has reached more keys with the same first 512 bytes than one change can
     /// delete. Only etcd's API can tell them apart. Earlier steps remain in effect.
     IndistinctKeys,
+    /// The last change has no unknown outcome.
+    NothingToRetry,
+    /// The name of a lock is empty, too long, or has a zero byte.
+    InvalidLockName,
+    /// No server has delivered a backup. It has the reason for each.
+    NoBackup(Vec<(SocketAddr, String)>),
 }
 
 impl StoreError {
@@ -68,6 +75,12 @@ impl StoreError {
     pub(crate) fn too_long(bytes: usize, limit: usize) -> Self {
         Self::TooLong { part: "the command".to_owned(), bytes, limit }
     }
+}
+
+/// The failure of a request for which the operating system has refused something, such as a socket.
+/// Like an outage, that may pass.
+pub(crate) fn lacking(what: &str, error: impl fmt::Display) -> Failure {
+    Failure::Refused(format!("cannot get {what}: {error}"))
 }
 
 impl fmt::Display for StoreError {
@@ -118,6 +131,14 @@ impl fmt::Display for StoreError {
                 "more than {MAX_DELETIONS} keys share their first {MAX_KEY_BYTES} bytes: delete them \
                  in smaller ranges through etcd's API"
             ),
+            Self::NothingToRetry => f.write_str("there is no change to retry"),
+            Self::InvalidLockName => {
+                f.write_str("the name of a lock has 1 to 128 bytes, and none of them is zero")
+            }
+            Self::NoBackup(reasons) => {
+                let reasons: Vec<_> = reasons.iter().map(|(at, why)| format!("{at}: {why}")).collect();
+                write!(f, "no server delivered a backup ({})", reasons.join("; "))
+            }
             Self::Restless => {
                 f.write_str("the keys change faster than they can be read: ask for fewer of them")
             }

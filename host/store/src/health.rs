@@ -13,6 +13,7 @@ use coracle_server::{Diagnosis, Failure, Refusals, Session, Urgency, Versions};
 use serde::Serialize;
 
 use crate::client::another;
+use crate::error::lacking;
 use crate::lock::Line;
 use crate::memory::Shortage;
 use crate::{Client, Resources, StoreError, Usage};
@@ -267,7 +268,7 @@ fn observe(session: &mut Session, limit: Duration) -> Result<Observed, Failure> 
     let source = leader.or(observed.statuses.first().filter(|_| observed.members.is_empty()));
     let is_source = |(_, status): &&(SocketAddr, Status)| Some(status) == source;
     if let Some((address, _)) = told.iter().find(is_source) {
-        let failure = |error| Failure::Refused(format!("no socket for another session: {error}"));
+        let failure = |error| lacking("another socket", error);
         let peers = session.with_servers(&[server(*address)]).map_err(failure)?.peers();
         // Without them, members that only the leader reaches count as down.
         observed.peers = peers.inspect_err(|why| log::warn!("no peers: {why}")).unwrap_or_default();

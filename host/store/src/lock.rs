@@ -28,9 +28,8 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use coracle_server::Failure;
-
 use crate::client::clock;
+use crate::error::lacking;
 use crate::shared::Shared;
 use crate::{Change, Client, StoreError};
 
@@ -90,10 +89,8 @@ impl LockOptions {
         Self { span: span.clamp(SHORTEST_HOLD, LONGEST_HOLD), ..self }
     }
 
-    fn contender(&self, name: &str, random: u64) -> Result<Contender, Failure> {
-        let invalid = "the name of a lock has 1 to 128 bytes, and none of them is zero";
-        let contender = Contender::new(name, &self.who, random, self.span);
-        contender.ok_or_else(|| Failure::Refused(invalid.to_owned()))
+    fn contender(&self, name: &str, random: u64) -> Result<Contender, StoreError> {
+        Contender::new(name, &self.who, random, self.span).ok_or(StoreError::InvalidLockName)
     }
 }
 
@@ -111,8 +108,7 @@ impl Client {
     pub fn stand_in_line(&mut self, name: &str, wish: &LockOptions) -> Result<Place, StoreError> {
         let (driver, watcher) = self.lock_driver(name, wish)?;
         let shared = Arc::clone(&driver.shared);
-        let failure =
-            |error| Failure::Refused(format!("cannot start a thread for the lock: {error}"));
+        let failure = |error| lacking("a thread for the lock", error);
         let builder = |part: &str| thread::Builder::new().name(format!("{part} {name}"));
         if let Some(watcher) = watcher {
             // It exits on its own soon after the driver.

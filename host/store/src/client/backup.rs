@@ -19,7 +19,8 @@ impl Client {
     /// much extra memory as the store holds. Progress goes to [`on_progress`](Self::on_progress).
     ///
     /// # Errors
-    /// If the cluster does not answer reads, or every server has failed three times.
+    /// If the cluster does not answer reads, and [`StoreError::NoBackup`] once every server has
+    /// failed three times.
     pub fn backup(&mut self) -> Result<Backup, StoreError> {
         let mut reasons = Vec::new();
         for _ in 0..ROUNDS {
@@ -29,13 +30,12 @@ impl Client {
                     Ok(backup) => return Ok(backup),
                     Err(why) => {
                         info!("the backup from {} failed: {why}", server.address);
-                        reasons.push(format!("{}: {why}", server.address));
+                        reasons.push((server.address, why));
                     }
                 }
             }
         }
-        Err(Failure::Refused(format!("no server delivered a backup ({})", reasons.join("; ")))
-            .into())
+        Err(StoreError::NoBackup(reasons))
     }
 
     /// The servers, starting with one that has just answered a read.

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use coracle_machines::Refusal;
 use coracle_machines::store::LeaseId;
-use coracle_server::Failure;
 
 use super::clock::now;
 use super::{Client, StoreError, Until, complete, operations};
+use crate::error::lacking;
 use crate::shared::Shared;
 
 /// A lease that a background thread keeps alive. Dropping it revokes the lease and deletes its keys.
@@ -62,8 +63,7 @@ impl Client {
     /// If the cluster refuses or does not answer.
     pub fn hold(&mut self, span: Duration) -> Result<LeaseGuard, StoreError> {
         let id = self.lease(span)?;
-        let ended = || Failure::Refused("the lease expired before its first renewal".to_owned());
-        Ok(self.keep(id)?.ok_or_else(ended)?)
+        self.keep(id)?.ok_or(StoreError::Refused(Refusal::NoSuchLease))
     }
 
     /// Keeps an existing lease alive. Returns `None` if it has expired.
@@ -73,12 +73,10 @@ impl Client {
     pub fn keep(&mut self, id: LeaseId) -> Result<Option<LeaseGuard>, StoreError> {
         let Some(keeper) = self.lease_keeper(id)? else { return Ok(None) };
         let shared = Arc::clone(&keeper.shared);
-        let failure =
-            |error| Failure::Refused(format!("cannot start a thread for the lease: {error}"));
         let thread = thread::Builder::new()
             .name(format!("lease {}", id.0))
             .spawn(move || keeper.run())
-            .map_err(failure)?;
+            .map_err(|error| lacking("a thread for the lease", error))?;
         Ok(Some(LeaseGuard { id, shared, thread: Some(thread) }))
     }
 

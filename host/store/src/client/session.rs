@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use coracle::{EntryId, Epoch, Server};
 use coracle_machines::store::{Answer, LeaseId, Query, Response};
-use coracle_server::{Failure, InEpoch, Session};
+use coracle_server::{InEpoch, Session};
 use serde::Serialize;
 
 use super::transport::{CommandError, Committed, Renewal, Request, Transport};
 use super::{Client, Reader};
+use crate::error::lacking;
 use crate::{StoreError, direct};
 
 impl Transport for Client {
@@ -131,6 +132,5 @@ pub(crate) fn another(
     session: &Session,
     servers: &[Server<SocketAddr>],
 ) -> Result<Session, StoreError> {
-    let failure = |error| Failure::Refused(format!("cannot open another socket: {error}"));
-    session.with_servers(servers).map_err(failure).map_err(StoreError::from)
+    Ok(session.with_servers(servers).map_err(|error| lacking("another socket", error))?)
 }

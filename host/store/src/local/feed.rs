@@ -17,6 +17,7 @@ use coracle_server::{Failure, Handle, Pending};
 use super::backlog::{Backlog, Entry};
 use super::inbox::{Fetched, Inbox};
 use super::{LocalMember, lock};
+use crate::error::lacking;
 use crate::machine::Changes;
 use crate::watch_index::WatchIndex;
 use crate::{Store, StoreError};
@@ -94,7 +95,7 @@ impl Feed {
         thread::Builder::new()
             .name("watches".to_owned())
             .spawn(move || run(&weak, &member, &signals))
-            .map_err(|error| Failure::Refused(format!("no thread for watches: {error}")))?;
+            .map_err(|error| lacking("a thread for watches", error))?;
         Ok(feed)
     }
 

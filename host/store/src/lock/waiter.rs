@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use coracle::RoleName;
 use coracle_machines::store::Cursor;
-use coracle_server::Failure;
 
 use super::exchange::Exchange;
 use super::{Claim, LockOptions, LockStatus, Next, Question, Trouble, now};
 use crate::client::operations;
 use crate::client::transport::Transport;
+use crate::error::lacking;
 use crate::local::LocalMember;
 use crate::{Client, StoreError};
 
@@ -53,8 +53,8 @@ impl Waiter {
         name: &str,
         options: &LockOptions,
     ) -> Result<Self, StoreError> {
-        let failure = |error| Failure::Refused(format!("no random number for the lock: {error}"));
-        let contender = options.contender(name, getrandom::u64().map_err(failure)?)?;
+        let random = getrandom::u64().map_err(|error| lacking("a random number", error))?;
+        let contender = options.contender(name, random)?;
         let (has_versions, mut epoch) = operations::probe(transport).await?;
         if !has_versions {
             epoch = operations::need_versions(transport).await?;

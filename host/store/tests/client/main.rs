@@ -147,7 +147,7 @@ fn a_change_whose_answer_is_lost_takes_effect_once() {
     let value = b"value";
     let set = |key| Change::new().if_absent(key).set(key, value);
     assert_eq!(client.token(), None);
-    assert!(client.retry().is_err());
+    assert_eq!(client.retry(), Err(StoreError::NothingToRetry));
 
     cluster.is_mute.store(true, Ordering::SeqCst);
     let lost = client.change(&set("late")).unwrap_err();
