@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
 use coracle_store::{Change, Mutation, Precondition, Version};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use serde::Deserialize;
 
 use super::change;
@@ -155,17 +156,9 @@ fn key_of(key: Option<String>, hex: Option<String>) -> Result<Vec<u8>, Problem> 
 fn bytes(name: &str, text: Option<String>, hex: Option<String>) -> Result<Vec<u8>, Problem> {
     match (text, hex) {
         (Some(text), None) => Ok(text.into_bytes()),
-        (None, Some(digits)) => {
-            let digit = |digit: &u8| char::from(*digit).to_digit(16);
-            let byte = |pair: &[u8]| match pair {
-                [high, low] => u8::try_from(digit(high)? * 16 + digit(low)?).ok(),
-                _ => None,
-            };
-            let bytes: Option<Vec<u8>> = digits.as_bytes().chunks(2).map(byte).collect();
-            bytes.ok_or_else(|| {
-                Problem::bad(format!("{name}_hex must have two hexadecimal digits per byte"))
-            })
-        }
+        (None, Some(digits)) => HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).map_err(|_| {
+            Problem::bad(format!("{name}_hex must have two hexadecimal digits per byte"))
+        }),
         _ => Err(Problem::bad(format!("give exactly one of {name} and {name}_hex"))),
     }
 }
