@@ -5,6 +5,7 @@ mod changes;
 mod exports;
 mod history;
 mod key;
+mod legacy;
 mod limits;
 pub(crate) mod map;
 pub mod mvcc;
@@ -16,7 +17,6 @@ mod renewals;
 mod restore;
 mod snapshot;
 mod steps;
-mod uploads;
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::{Duration, Instant};
@@ -43,24 +43,21 @@ pub use reading::{Changes, Recorded, Stored};
 
 use exports::Exports;
 use history::History;
+use legacy::Uploads;
 use mvcc::{Receipts, Removals, Tracking};
 use progress::{Counted, Observer};
 use records::Records;
 use renewals::Renewals;
 use snapshot::Frozen;
-use uploads::Uploads;
 
 /// The maximum size of a node's initial value of the integer, in bytes.
 pub const INIT_BYTES: usize = 2048;
 
 /// The default capacity of a store.
-pub const STANDARD_CAPACITY: Capacity = limits::FIRST_CAPACITY;
+pub const STANDARD_CAPACITY: Capacity = legacy::FIRST_CAPACITY;
 
 /// The store's state machine: keys with versions, conditions, expiry and leases, plus a replicated
 /// integer and an adder.
-///
-/// Below level 2 it is byte for byte a [`Machine`](coracle_machines::Machine) with 65,536 keys and
-/// a 64 MiB arena, in its answers, responses and snapshots.
 ///
 /// The cost of a command depends on what it touches rather than on the size of the store. Taking a
 /// snapshot is nearly free if its [`Sink`] defers the writing.
@@ -123,7 +120,7 @@ impl Store {
             function: Affine::new(),
             records: Records::default(),
             uploads: Uploads::default(),
-            capacity: limits::FIRST_CAPACITY,
+            capacity: legacy::FIRST_CAPACITY,
             origin: 0,
             has_level_3: false,
             tracking: None,
@@ -232,7 +229,7 @@ impl Store {
 
     /// Whether the writes in flight may exceed level 1, while this node is configured for more.
     fn outgrows_first_level(&self) -> bool {
-        let Capacity { keys, bytes } = limits::FIRST_CAPACITY;
+        let Capacity { keys, bytes } = legacy::FIRST_CAPACITY;
         self.wanted().keys > keys && self.len() as u64 >= keys - keys / 16
             || self.wanted().bytes > bytes && self.used_bytes() >= bytes - bytes / 16
     }
@@ -436,7 +433,7 @@ impl StateMachine for Store {
         if !self.records.leases().is_empty() {
             return 3;
         }
-        let Capacity { keys, bytes } = limits::FIRST_CAPACITY;
+        let Capacity { keys, bytes } = legacy::FIRST_CAPACITY;
         // Until the capacity is agreed, a smaller member would stop at commands that others accept.
         let is_smaller = self.wanted().keys < keys || self.wanted().bytes < bytes;
         if is_smaller || self.is_cramped { 2 } else { 1 }

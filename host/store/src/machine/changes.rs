@@ -13,11 +13,11 @@ use coracle_machines::{
 use super::{
     Store,
     history::Fate,
+    legacy::{self, Upload},
     limits,
     map::Bytes,
     mvcc::{KeyRange, is_granted},
     records::{End, Lease, Record, Terms, record_bytes},
-    uploads::Upload,
 };
 use crate::numbers::DISTANT;
 
@@ -208,7 +208,7 @@ impl Store {
     }
 
     pub(super) fn check_lengths(&self, key: &[u8], value: usize) -> Result<(), Refusal> {
-        let limits = if self.has_versions() { &limits::SECOND } else { &limits::FIRST };
+        let limits = if self.has_versions() { &limits::SECOND } else { &legacy::FIRST };
         limits.check(key, value)
     }
 

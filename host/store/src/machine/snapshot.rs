@@ -1,4 +1,4 @@
-//! Snapshot formats, one per level. Level 1 is that of [`Machine`](coracle_machines::Machine). Level 3
+//! Snapshot formats, one per level. That of level 1 is in [`legacy`]. Level 3
 //! is level 2 with each lease's limit, or zero, after its span. Format 4 is level 3 after an
 //! [`mvcc`](super::mvcc) command: it adds the last compaction and removal before the keys, and each
 //! key's creation and count after its header. A lease from such a command ends with the index of its
@@ -10,17 +10,15 @@ use std::{iter, sync::Arc};
 use coracle::{BadSnapshot, Full, Sink, Source, Time};
 use coracle_machines::{
     Affine, LIMIT_BYTES,
-    store::{
-        Capacity, LeaseId, MAX_LEASE_KEYS, MAX_LEASES, MAX_UPLOADS, MIN_LEASE, MIN_LOCK_LEASE,
-    },
+    store::{Capacity, LeaseId, MAX_LEASE_KEYS, MAX_LEASES, MIN_LEASE, MIN_LOCK_LEASE},
 };
 
 use super::{
+    legacy::{self, Uploads},
     limits::{self, Limits},
     map::{Bytes, Map},
     mvcc::{Tracking, is_granted},
     records::{End, Record, Records, Terms},
-    uploads::{Upload, Uploads},
 };
 
 /// An immutable copy of the state, which another thread can write.
@@ -50,19 +48,6 @@ pub(super) struct Thawed {
 impl Frozen {
     pub(super) fn write<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
         if self.origin == 0 { self.write_first(sink) } else { self.write_second(sink) }
-    }
-
-    fn write_first<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
-        sink.write(&[1])?;
-        self.function.snapshot(sink)?;
-        sink.write(&number::<u32>(self.records.len())?.to_le_bytes())?;
-        for (key, record) in self.records.iter() {
-            sink.write(&number::<u8>(key.len())?.to_le_bytes())?;
-            sink.write(&number::<u16>(record.value.len())?.to_le_bytes())?;
-            sink.write(key)?;
-            sink.write(&record.value)?;
-        }
-        Ok(())
     }
 
     fn write_second<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
@@ -108,15 +93,7 @@ impl Frozen {
                 sink.write(&began.to_le_bytes())?;
             }
         }
-        sink.write(&number::<u8>(self.uploads.all().len())?.to_le_bytes())?;
-        for (upload, Upload { time, index, bytes }) in self.uploads.all() {
-            for number in [upload, time, index] {
-                sink.write(&number.to_le_bytes())?;
-            }
-            sink.write(&number::<u32>(bytes.len())?.to_le_bytes())?;
-            sink.write(bytes)?;
-        }
-        Ok(())
+        self.uploads.write(sink)
     }
 }
 
@@ -127,17 +104,7 @@ pub(super) fn read<K: Source>(source: &mut K) -> Result<Thawed, BadSnapshot> {
     let thawed = match format {
         1 => {
             function.restore(source)?;
-            let records = read_first(source)?;
-            let capacity = limits::FIRST_CAPACITY;
-            Thawed {
-                function,
-                origin: 0,
-                capacity,
-                has_level_3: false,
-                tracking: None,
-                records,
-                uploads: Uploads::default(),
-            }
+            legacy::read_first(source, function)?
         }
         2..=4 => {
             function.restore(source)?;
@@ -146,24 +113,6 @@ pub(super) fn read<K: Source>(source: &mut K) -> Result<Thawed, BadSnapshot> {
         _ => return Err(BadSnapshot),
     };
     source.read(&mut [0]).map_or(Ok(thawed), |()| Err(BadSnapshot))
-}
-
-fn read_first<K: Source>(source: &mut K) -> Result<Records, BadSnapshot> {
-    let mut records = Records::default();
-    let count = u64::from(u32::from_le_bytes(take(source)?));
-    for _ in 0..count {
-        let [key] = take(source)?;
-        let value = u16::from_le_bytes(take(source)?);
-        let (key_bytes, value_bytes) = (usize::from(key), usize::from(value));
-        let header =
-            Header { key_bytes, value_bytes, version: 0, end: End::Never, created: 0, count: 1 };
-        read_record(source, &mut records, header, &limits::FIRST)?;
-        let Capacity { keys, bytes } = limits::FIRST_CAPACITY;
-        if records.map().len() as u64 > keys || records.bytes() > bytes {
-            return Err(BadSnapshot);
-        }
-    }
-    Ok(records)
 }
 
 fn read_second<K: Source>(
@@ -197,23 +146,23 @@ fn read_second<K: Source>(
         read_record(source, &mut records, header, limits)?;
     }
     read_leases(source, &mut records, has_level_3)?;
-    let uploads = read_uploads(source)?;
+    let uploads = Uploads::read(source)?;
     Ok(Thawed { function, origin, capacity, has_level_3, tracking, records, uploads })
 }
 
 /// The fields that precede a key and its value.
 #[derive(Clone, Copy)]
-struct Header {
-    key_bytes: usize,
-    value_bytes: usize,
-    version: u64,
-    end: End,
-    created: u64,
-    count: u64,
+pub(super) struct Header {
+    pub(super) key_bytes: usize,
+    pub(super) value_bytes: usize,
+    pub(super) version: u64,
+    pub(super) end: End,
+    pub(super) created: u64,
+    pub(super) count: u64,
 }
 
 /// Reads a key and its value. The key must sort after all earlier ones.
-fn read_record<K: Source>(
+pub(super) fn read_record<K: Source>(
     source: &mut K,
     records: &mut Records,
     header: Header,
@@ -240,7 +189,7 @@ fn read_leases<K: Source>(
     has_level_3: bool,
 ) -> Result<(), BadSnapshot> {
     let count = usize::try_from(u32::from_le_bytes(take(source)?)).unwrap_or(usize::MAX);
-    let reserve = if has_level_3 { limits::FIRST_CAPACITY.lock_reserve().keys } else { 0 };
+    let reserve = if has_level_3 { legacy::FIRST_CAPACITY.lock_reserve().keys } else { 0 };
     check(count as u64 <= MAX_LEASES as u64 + reserve)?;
     let shortest = if has_level_3 { MIN_LOCK_LEASE } else { MIN_LEASE };
     let mut last = None;
@@ -259,25 +208,9 @@ fn read_leases<K: Source>(
     check(records.leases().values().all(|lease| lease.keys.len() <= MAX_LEASE_KEYS))
 }
 
-fn read_uploads<K: Source>(source: &mut K) -> Result<Uploads, BadSnapshot> {
-    let [count] = take(source)?;
-    check(usize::from(count) <= MAX_UPLOADS)?;
-    let mut uploads = Uploads::default();
-    let mut last = None;
-    for _ in 0..count {
-        let [upload, time, index] = [(); 3].map(|()| take(source).map(u64::from_le_bytes));
-        let (upload, time, index) = (upload?, time?, index?);
-        let length = usize::try_from(u32::from_le_bytes(take(source)?)).unwrap_or(usize::MAX);
-        check(last < Some(upload) && length <= limits::SECOND.value)?;
-        last = Some(upload);
-        let mut bytes = vec![0; length];
-        source.read(&mut bytes)?;
-        uploads.put(upload, Upload { time, index, bytes: bytes.into() });
-    }
-    Ok(uploads)
-}
-
-fn take<K: Source, const BYTES: usize>(source: &mut K) -> Result<[u8; BYTES], BadSnapshot> {
+pub(super) fn take<K: Source, const BYTES: usize>(
+    source: &mut K,
+) -> Result<[u8; BYTES], BadSnapshot> {
     let mut bytes = [0; BYTES];
     source.read(&mut bytes)?;
     Ok(bytes)
@@ -287,11 +220,11 @@ fn take_pair<K: Source>(source: &mut K) -> Result<(u64, u64), BadSnapshot> {
     Ok((u64::from_le_bytes(take(source)?), u64::from_le_bytes(take(source)?)))
 }
 
-fn check(holds: bool) -> Result<(), BadSnapshot> {
+pub(super) fn check(holds: bool) -> Result<(), BadSnapshot> {
     if holds { Ok(()) } else { Err(BadSnapshot) }
 }
 
-fn number<T: TryFrom<usize>>(length: usize) -> Result<T, Full> {
+pub(super) fn number<T: TryFrom<usize>>(length: usize) -> Result<T, Full> {
     T::try_from(length).map_err(|_| Full)
 }
 

@@ -9,10 +9,10 @@ use coracle_machines::store::{Capacity, MAX_LEASE_KEYS, MAX_LEASES};
 
 use super::apply::Tracking;
 use super::command::{KeyRange, MAX_KEY_BYTES, MAX_VALUE_BYTES, MIN_LEASE_ID, MIN_SPAN, granted};
+use crate::machine::legacy::Uploads;
 use crate::machine::map::Map;
 use crate::machine::records::{End, Record, Terms, record_bytes};
 use crate::machine::snapshot::Frozen;
-use crate::machine::uploads::Uploads;
 
 /// Collects the keys of one revision, and checks them against the store's limits.
 /// [`Backup::imported`](crate::Backup::imported) takes the result.
