@@ -31,6 +31,7 @@ use coracle_http::Tap;
 use coracle_machines::store::{Query, Response};
 use coracle_server::address::{address_like, listen_address};
 use coracle_server::{End, Failure, Handle, Roster, Server, ThreadMachine, Traffic};
+use coracle_store::internal::StoreSettings as _;
 use coracle_store::{Store, Watches};
 use log::{Level, info, log, warn};
 use num_bigint::BigInt;

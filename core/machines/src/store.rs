@@ -186,7 +186,7 @@ pub enum Command<'a> {
         #[serde(borrow, deserialize_with = "List::unbounded")]
         operations: List<'a, Operation<'a>>,
     },
-    /// A command on key ranges and revisions, as `coracle_store::mvcc` encodes it. Only hosts apply
+    /// A command on key ranges and revisions, as `coracle_store::internal::mvcc` encodes it. Only hosts apply
     /// it. Level 3.
     Mvcc(#[serde(serialize_with = "bytes::serialize")] &'a [u8]),
 }

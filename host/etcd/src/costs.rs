@@ -7,7 +7,7 @@ use std::time::Duration;
 use coracle_kit::allocations::{Counting, count};
 use coracle_machines::Number;
 use coracle_server::Server;
-use coracle_store::mvcc::{Command, Step};
+use coracle_store::internal::mvcc::{Command, Step};
 use coracle_store::{STANDARD_CAPACITY, Store};
 use futures_util::{StreamExt as _, stream};
 use tokio::runtime::Builder;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_store::Store;
-use coracle_store::mvcc::KeyRange;
+use coracle_store::internal::mvcc::{KeyRange, Keyspace as _};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use tokio::select;

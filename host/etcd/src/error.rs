@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use coracle_machines::store::{MAX_DELETIONS, MAX_LEASE_KEYS};
 use coracle_server::Failure;
 use coracle_store::Refusal;
-use coracle_store::mvcc::RevisionError;
+use coracle_store::internal::mvcc::RevisionError;
 use tonic::Code;
 
 pub type Result<T> = std::result::Result<T, Error>;

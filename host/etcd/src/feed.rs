@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use coracle::Epoch;
 use coracle_server::{Handle, HostNode};
 use coracle_store::Store;
-use coracle_store::mvcc::{KeyRange, Revision, Update};
-use coracle_store::watch_index::WatchIndex;
+use coracle_store::internal::WatchIndex;
+use coracle_store::internal::mvcc::{KeyRange, Keyspace as _, Revision, Update};
 use tokio::sync::{Notify, watch};
 
 /// Starts a member's feed, which exists while there are watch streams.

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use coracle::Epoch;
 use coracle_machines::store::{Capacity, MAX_VALUE_BYTES};
 use coracle_store::Backup;
-use coracle_store::mvcc::{Foreign, Import, Lifetime, Misfit};
+use coracle_store::internal::imported_backup;
+use coracle_store::internal::mvcc::{Foreign, Import, Lifetime, Misfit};
 use prost::Message;
 use tokio_rustls::TlsConnector;
 use tonic::Code;
@@ -120,7 +121,7 @@ impl Source {
         let latest = client.count()?.0.revision;
         // A repeated import then replaces its file, as a repeated backup does.
         let epoch = Epoch(header.cluster_id.max(1));
-        let backup = Backup::imported(import, epoch).map_err(CopyError::Misfits)?;
+        let backup = imported_backup(import, epoch).map_err(CopyError::Misfits)?;
         Ok(Copied { backup, used, leases, has_large_values, latest })
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coracle_machines::store::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Response};
 use coracle_store::Store;
-use coracle_store::mvcc::{Archive, Command, Outcome, Receipt, Step};
+use coracle_store::internal::mvcc::{Archive, Command, Keyspace as _, Outcome, Receipt, Step};
 
 use crate::error::{self, Result};
 use crate::member::{EtcdApi, random};

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use coracle_machines::store::{Answer, Response};
 use coracle_server::Submitted;
 use coracle_store::Store;
-use coracle_store::mvcc::{self, Command, MIN_LEASE_ID, MIN_SPAN};
+use coracle_store::internal::mvcc::{self, Command, Keyspace as _, MIN_LEASE_ID, MIN_SPAN};
 
 use crate::error::{self, Error, Result};
 use crate::member::{EtcdApi, TIMEOUT, random};

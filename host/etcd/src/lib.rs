@@ -1,7 +1,10 @@
 //! etcd's v3 API for a coracle cluster: keys, watches, leases, locks, elections and the member list,
 //! over gRPC and JSON on one port.
 //!
-//! This crate only translates. Everything that is replicated is in [`coracle_store::mvcc`].
+//! **This crate is part of the `coracle` program.** Only [`start`] with its [`Options`] is meant for other
+//! programs. All else is internal, and may change in any release.
+//!
+//! It only translates. Everything that is replicated is in the store's `mvcc` module.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -36,7 +39,6 @@ mod error;
 mod feed;
 mod grpc;
 mod health;
-#[doc(hidden)] // For `coracle-host`.
 pub mod import;
 mod json;
 mod kv;
@@ -65,7 +67,7 @@ use coracle_store::Store;
 use member::EtcdApi;
 
 /// The [`command_bytes`](coracle_server::Server::command_bytes) that the longest key and value need.
-pub const COMMAND_BYTES: usize = coracle_store::mvcc::MAX_VALUE_BYTES + (64 << 10);
+pub const COMMAND_BYTES: usize = coracle_store::internal::mvcc::MAX_VALUE_BYTES + (64 << 10);
 
 /// What the API needs to know about its member.
 #[derive(Clone, Debug)]

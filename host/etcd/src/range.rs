@@ -1,7 +1,7 @@
 //! Answers a range request from a view: filters, sorts, then limits.
 
 use bytes::Bytes;
-use coracle_store::mvcc::{Item, KeyRange, View};
+use coracle_store::internal::mvcc::{Item, KeyRange, View};
 
 use crate::error::{self, Result};
 use crate::messages::{KeyValue, RangeRequest, RangeResponse, ResponseHeader};

@@ -1,6 +1,6 @@
 //! Searches the history and large ranges without holding up the thread that serves all requests.
 
-use coracle_store::mvcc::Archive;
+use coracle_store::internal::mvcc::{Archive, Keyspace as _};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::error::{self, Result};

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use coracle_http::{Lane, Peer, Reservation};
-use coracle_store::mvcc::Item;
+use coracle_store::internal::mvcc::Item;
 
 use crate::error::{self, Error, Result};
 

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use coracle_store::mvcc::{self, KeyRange, MAX_KEY_BYTES, MAX_VALUE_BYTES, Outcome, Step, Target};
+use coracle_store::internal::mvcc::{
+    self, KeyRange, MAX_KEY_BYTES, MAX_VALUE_BYTES, Outcome, Step, Target,
+};
 
 use crate::error::{self, Error, Result};
 use crate::messages::{

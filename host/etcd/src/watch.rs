@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle::Epoch;
-use coracle_store::mvcc::{Archive, KeyRange, RevisionError, Update};
+use coracle_store::internal::mvcc::{Archive, KeyRange, Keyspace as _, RevisionError, Update};
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream, Fuse, ReadyChunks};
 use prost::Message as _;

@@ -20,7 +20,6 @@ pub trait Backend: Send + Sync + 'static {
     fn session(&self) -> io::Result<Session>;
 
     /// Whether a session that this backend has opened uses an address that its node has left.
-    #[doc(hidden)] // For the program.
     fn is_outdated(&self, _session: &Session) -> bool {
         false
     }

@@ -11,7 +11,8 @@ mod sessions;
 use std::io;
 use std::sync::Arc;
 
-use coracle_store::{CommandError, LocalMember, StoreError};
+use coracle_store::StoreError;
+use coracle_store::internal::{CommandError, LocalMember};
 
 use crate::backend::Backend;
 use crate::batcher::Batcher;

@@ -1,5 +1,9 @@
 //! An HTTP API for a coracle cluster: the store, locks, probes, metrics and a live page.
 //!
+//! **This crate is part of the `coracle` program.** Only what its README shows is meant for other
+//! programs: [`Gateway::start`] with its [`Settings`], and a [`Backend`]'s `session` and `member`. All
+//! else is internal, and may change in any release.
+//!
 //! A [`Gateway`] serves HTTP on its own thread, next to a node or a local cluster. If its
 //! [`Backend`] provides a [member](Backend::member), the store's requests go straight to it.
 //! Otherwise the gateway uses sessions, like any other client. Either way, no HTTP client can delay
@@ -57,7 +61,6 @@ pub use gateway::{
     Busy, Certificate, Ending, Gateway, Peer, Protocol, Settings, Stream, Tokens, monitor_token,
     operator_token, token,
 };
-#[doc(hidden)] // For coracle-etcd.
 pub use gateway::{Grant, Lane};
 pub use scene::{Actor, Fate, Scene};
 pub use sightings::{Report, Sightings, Tap};

@@ -3,8 +3,9 @@
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use coracle_store::json::Unmet;
-use coracle_store::{CommandError, Refusal, StoreError};
+use coracle_store::internal::CommandError;
+use coracle_store::internal::json::Unmet;
+use coracle_store::{Refusal, StoreError};
 use serde_json::{Value, json};
 
 use crate::clients::RequestError;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use coracle::NodeId;
 use coracle_server::Diagnosis;
 use coracle_store::Client;
-use coracle_store::health::{self, Member, Problem};
+use coracle_store::internal::health::{self, Member, Problem};
 use serde::Serialize;
 
 use crate::notes::{NO_MAJORITY, WAS_RESET};

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use coracle_store::internal::Reader;
 use coracle_store::{Client, StoreError};
 use serde::Serialize;
 
@@ -58,7 +59,7 @@ impl ServiceStatus {
     /// # Errors
     /// If the cluster does not answer.
     pub fn read_all(client: &mut Client, date: Duration) -> Result<Vec<Self>, StoreError> {
-        if !client.has_prefix(PREFIX)? {
+        if !Reader::Session(client).has_prefix(PREFIX.as_ref())? {
             return Ok(Vec::new());
         }
         let lines = client.lines(None)?;

@@ -11,7 +11,7 @@ use coracle::{ClientEvent, Outcome, Server, Ticks};
 use coracle_machines::store::{Cursor, Query};
 use coracle_server::limits::DATAGRAM_BYTES;
 use coracle_server::{HostClient, patient_client};
-use coracle_store::Key;
+use coracle_store::internal::Key;
 use serde::Serialize;
 
 use super::load::{Flow, Load, Wire};

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use coracle_machines::Refusal;
 use coracle_server::{Failure, Report, Session};
-use coracle_store::json::Unmet;
-use coracle_store::{Client, Reader, StoreError};
+use coracle_store::internal::Reader;
+use coracle_store::internal::json::Unmet;
+use coracle_store::{Client, StoreError};
 
 use crate::text::commands::{printable, refusal};
 use crate::text::print::complain;

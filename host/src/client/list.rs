@@ -4,7 +4,8 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use coracle::Epoch;
-use coracle_store::{Client, Content, Item, json};
+use coracle_store::internal::json;
+use coracle_store::{Client, Content, Item};
 
 use super::arguments::ListArguments;
 use super::error::ClientError;

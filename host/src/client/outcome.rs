@@ -5,8 +5,9 @@ use std::fmt::Write as _;
 use coracle::{EntryId, Epoch, NodeId};
 use coracle_machines::store::{Command, Life, Response};
 use coracle_server::Session;
-use coracle_store::json::{applied, change, found, tagged};
-use coracle_store::{Applied, Client, StoreError, direct};
+use coracle_store::internal::direct;
+use coracle_store::internal::json::{applied, change, found, tagged};
+use coracle_store::{Applied, Client, StoreError};
 use num_bigint::BigInt;
 use serde_json::{Value, json};
 

@@ -4,7 +4,8 @@ use std::io::{self, Write as _};
 use std::process::{Command, ExitCode, Stdio};
 
 use coracle::Epoch;
-use coracle_store::{Client, Content, Event, EventKind, StoreError, Version, json};
+use coracle_store::internal::json;
+use coracle_store::{Client, Content, Event, EventKind, StoreError, Version};
 
 use super::ClientArguments;
 use super::error::ClientError;

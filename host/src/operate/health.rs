@@ -9,7 +9,7 @@ use coracle_server::Diagnosis;
 use coracle_server::address::any_address;
 use coracle_service::Overview;
 use coracle_store::Client;
-use coracle_store::health::{Health, Problem, Severity};
+use coracle_store::internal::health::{Health, Problem, Severity};
 
 use crate::os;
 use crate::settings::config_file::{adopted, adopted_names, reach};

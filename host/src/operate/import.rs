@@ -10,7 +10,7 @@ use clap::Args;
 use coracle_etcd::import::{Copied, CopyError, Endpoint, Login, Source, Tls};
 use coracle_machines::store::Capacity;
 use coracle_store::Backup;
-use coracle_store::memory::suitable_limit;
+use coracle_store::internal::memory::suitable_limit;
 
 use crate::cli::refuse;
 use crate::operate::backup;

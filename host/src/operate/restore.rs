@@ -10,7 +10,7 @@ use coracle::{EntryId, Epoch, Index};
 use coracle_machines::store::{Capacity, MAX_VALUE_BYTES};
 use coracle_server::{Failure, Restore};
 use coracle_store::Store;
-use coracle_store::mvcc::KeyRange;
+use coracle_store::internal::mvcc::{KeyRange, Keyspace as _};
 
 use crate::operate::inspect::backup;
 use crate::os;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use coracle_server::address::{look_up_servers, server};
 use coracle_server::{Failure, Session, Versions};
-use coracle_store::health::store_problem;
+use coracle_store::internal::health::store_problem;
 use coracle_store::{Client, Usage};
 
 use crate::os::{self, IsTerminal, thread};

@@ -5,7 +5,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use coracle_service::{Overview, ServiceStatus, View};
-use coracle_store::{Client, health};
+use coracle_store::Client;
+use coracle_store::internal::health;
 
 use super::connect;
 use crate::operate::health::date;

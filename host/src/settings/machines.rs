@@ -9,7 +9,8 @@ use std::net::SocketAddr;
 
 use coracle_server::MemberList;
 use coracle_server::address::{normalize, place};
-use coracle_store::{Change, Client, DISTANT, Store, StoreError};
+use coracle_store::internal::DISTANT;
+use coracle_store::{Change, Client, Store, StoreError};
 use serde::{Deserialize, Serialize};
 
 /// A machine that runs a node.

@@ -7,7 +7,7 @@ use std::{fs, io};
 use coracle::Condition;
 use coracle_server::Handle;
 use coracle_store::Store;
-use coracle_store::memory::Shortage;
+use coracle_store::internal::memory::Shortage;
 use log::warn;
 
 use crate::os::{self, thread};

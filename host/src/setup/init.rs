@@ -11,7 +11,8 @@ use coracle_machines::store::Capacity;
 use coracle_server::address::{from_here, server};
 use coracle_server::{Keyring, Server};
 use coracle_store::Client;
-use coracle_store::memory::suitable_limit;
+use coracle_store::internal::memory::suitable_limit;
+use coracle_store::internal::open_locks;
 use num_bigint::BigInt;
 
 use super::address::Bound;
@@ -193,7 +194,7 @@ pub(super) fn run_alone(
 
 /// Opens the locks of a cluster with a new key, and registers its first machines.
 fn prepare_store(client: &mut Client, machines: Vec<Machine>) -> io::Result<()> {
-    client.open_locks_at(os::date()).map_err(io::Error::other)?;
+    open_locks(client, os::date()).map_err(io::Error::other)?;
     let mut registry = Registry::read(client)?;
     registry.machines = machines;
     // No invitation exists yet, so nobody else can have changed it.

@@ -10,6 +10,7 @@ use clap::Args;
 use coracle::{Change, NodeId};
 use coracle_machines::store::Capacity;
 use coracle_server::address::{address_like, server};
+use coracle_store::internal::resources;
 use coracle_store::{Client, StoreError};
 
 use super::address::{self, Bound};
@@ -130,7 +131,7 @@ fn forget_misleading_name(machine: &mut Machine) {
 fn store_limits(client: &mut Client) -> io::Result<(Capacity, u64)> {
     let fail = |why| io::Error::other(format!("cannot read the cluster's store limits: {why}"));
     let usage = client.usage().map_err(fail)?;
-    let own = match client.resources() {
+    let own = match resources(client) {
         Err(StoreError::Unsupported) => Capacity { keys: STORE_KEYS, bytes: STORE_BYTES },
         resources => resources.map_err(fail)?.configured,
     };

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use coracle::{Epoch, Index};
 use coracle_server::limits::MAX_NODES;
-use coracle_store::DISTANT;
+use coracle_store::internal::DISTANT;
 
 use crate::settings::machines::Machine;
 use crate::system::files::{self, named};

@@ -8,11 +8,11 @@ use std::fmt;
 use coracle_machines::store::Command;
 use coracle_machines::{LIMIT_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, Number, Refusal};
 use coracle_store::INIT_BYTES;
-use coracle_store::integer::parse;
+use coracle_store::internal::integer::parse;
 use num_bigint::BigInt;
 use serde::Deserialize;
 
-pub use coracle_store::integer::{to_number, value};
+pub use coracle_store::internal::integer::{to_number, value};
 pub use describe::{describe, describe_bytes, operations, printable};
 pub use words::{split_word, unquoted};
 
@@ -290,7 +290,7 @@ const MINUS_SIGNS: [char; 2] = ['\u{2212}', '\u{2013}'];
 #[cfg(test)]
 mod tests {
     use coracle_machines::Integer;
-    use coracle_store::integer::to_big;
+    use coracle_store::internal::integer::to_big;
 
     use super::*;
 

@@ -4,7 +4,8 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use coracle_store::{Client, SnapshotProgress, Store};
+use coracle_store::internal::{SnapshotProgress, StoreSettings as _};
+use coracle_store::{Client, Store};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use crate::os::{self, IsTerminal};

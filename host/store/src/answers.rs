@@ -84,17 +84,16 @@ pub struct Event {
 }
 
 impl Event {
-    /// The number of earlier changes in its transaction, for a long value of a
-    /// [`LocalWatch`](crate::LocalWatch). With the version it identifies the change, as a cache needs.
-    #[doc(hidden)] // For `coracle-http`.
-    #[must_use]
-    pub fn position(&self) -> Option<u32> {
-        self.place.0.map(|(from, _)| from.skip)
-    }
-
     pub(crate) const fn new(version: u64, key: Vec<u8>, what: EventKind) -> Self {
         Self { version, key, what, place: Place(None) }
     }
+}
+
+/// The number of earlier changes in an event's transaction, for a long value of a
+/// [`LocalWatch`](crate::local::LocalWatch). With the version it identifies the change, as a cache needs.
+#[must_use]
+pub fn event_position(event: &Event) -> Option<u32> {
+    event.place.0.map(|(from, _)| from.skip)
 }
 
 /// The kind of change to a key.

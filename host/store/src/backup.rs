@@ -8,7 +8,7 @@ use coracle::{EntryId, Epoch, Index, Moment, StateMachine, Term, Time};
 
 use crate::Store;
 use crate::encoding::encode_moment;
-use crate::mvcc::{Import, Misfit};
+use crate::machine::mvcc::{Import, Misfit};
 
 /// A consistent copy of a store, with a verified checksum.
 ///
@@ -97,25 +97,6 @@ impl Backup {
         Ok(Self { bytes, header, moment })
     }
 
-    /// Makes a backup of another system's keys. `epoch` identifies that system.
-    ///
-    /// # Errors
-    /// Everything that does not fit the store.
-    #[doc(hidden)] // For `coracle-etcd`.
-    pub fn imported(import: Import, epoch: Epoch) -> Result<Self, Vec<Misfit>> {
-        let (misfits, moment) = (import.misfits(), import.moment());
-        if !misfits.is_empty() {
-            return Err(misfits);
-        }
-        let mut bytes = [vec![0; HEADER_BYTES], encode_moment(moment)].concat();
-        import.write(&mut bytes);
-        let last = EntryId { term: Term(1), index: moment.index };
-        let header = Header::new(epoch, last, (bytes.len() - HEADER_BYTES) as u64);
-        bytes[..HEADER_BYTES].copy_from_slice(&header.encode());
-        bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
-        Ok(Self { bytes, header, moment })
-    }
-
     /// Appends the checksum to a header and its image.
     pub(crate) fn seal(mut bytes: Vec<u8>) -> Result<Self, BackupError> {
         bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
@@ -178,6 +159,24 @@ impl Backup {
     pub const fn last(&self) -> EntryId {
         self.header.last
     }
+}
+
+/// Makes a backup of another system's keys. `epoch` identifies that system.
+///
+/// # Errors
+/// Everything that does not fit the store.
+pub fn imported_backup(import: Import, epoch: Epoch) -> Result<Backup, Vec<Misfit>> {
+    let (misfits, moment) = (import.misfits(), import.moment());
+    if !misfits.is_empty() {
+        return Err(misfits);
+    }
+    let mut bytes = [vec![0; HEADER_BYTES], encode_moment(moment)].concat();
+    import.write(&mut bytes);
+    let last = EntryId { term: Term(1), index: moment.index };
+    let header = Header::new(epoch, last, (bytes.len() - HEADER_BYTES) as u64);
+    bytes[..HEADER_BYTES].copy_from_slice(&header.encode());
+    bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+    Ok(Backup { bytes, header, moment })
 }
 
 impl fmt::Debug for Backup {

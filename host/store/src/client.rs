@@ -31,7 +31,7 @@ pub use clock::Until;
 pub use lease::{LeaseGuard, LeaseKeeper};
 pub use list::{Listing, Page};
 pub use reader::{Entries, Entry, Reader};
-pub use usage::{Resources, Usage};
+pub use usage::{Resources, Usage, resources};
 pub use watch::Watch;
 
 /// A blocking client of the store, which runs one operation at a time.

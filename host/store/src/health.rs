@@ -12,11 +12,11 @@ use coracle_server::address::{place, server};
 use coracle_server::{Diagnosis, Failure, Refusals, Session, Urgency, Versions};
 use serde::Serialize;
 
-use crate::client::another;
+use crate::client::{Resources, another, resources};
 use crate::error::lacking;
 use crate::lock::Line;
 use crate::memory::Shortage;
-use crate::{Client, Resources, StoreError, Usage};
+use crate::{Client, StoreError, Usage};
 use judge::Observed;
 
 pub use judge::store_problem;
@@ -48,7 +48,6 @@ pub struct Health {
     pub notes: Vec<String>,
     /// Addresses of no member that send to one as members do, with another key. Anyone can cause that.
     #[serde(skip)]
-    #[doc(hidden)] // For the program.
     pub strangers: Vec<SocketAddr>,
     /// How full the store is. `None` if that could not be read.
     pub store: Option<Usage>,
@@ -222,7 +221,7 @@ fn shortages(
 ) -> Vec<Problem> {
     let problem = |(id, at): (NodeId, SocketAddr)| {
         // Silence is a problem of another kind, and boards cannot tell.
-        let asked = resources(session, at, limit);
+        let asked = resources_at(session, at, limit);
         let asked =
             asked.inspect_err(|why| log::debug!("the memory of node {id} is unknown: {why}"));
         let Resources { memory, configured } = asked.ok()?;
@@ -233,10 +232,14 @@ fn shortages(
     ready_servers(observed).filter_map(problem).collect()
 }
 
-fn resources(session: &Session, at: SocketAddr, limit: Duration) -> Result<Resources, StoreError> {
+fn resources_at(
+    session: &Session,
+    at: SocketAddr,
+    limit: Duration,
+) -> Result<Resources, StoreError> {
     let mut session = another(session, &[server(at)])?;
     session.limit(limit);
-    Client::new(session).resources()
+    resources(&mut Client::new(session))
 }
 
 /// Clients wait for an election too, so one that ends within `limit` is no outage.
@@ -340,7 +343,6 @@ impl Problem {
     }
 
     /// Creates a problem with the name, severity and remedy of its diagnosis.
-    #[doc(hidden)] // For `coracle-service` and the program.
     #[must_use]
     pub const fn of(diagnosis: Diagnosis, text: String) -> Self {
         Self::of_member(diagnosis, text, false)
@@ -358,7 +360,6 @@ impl Problem {
     }
 
     /// Whether it has the name of this diagnosis.
-    #[doc(hidden)] // For `coracle-service`.
     #[must_use]
     pub fn is(&self, diagnosis: Diagnosis) -> bool {
         self.kind == diagnosis.name()

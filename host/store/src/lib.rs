@@ -22,8 +22,7 @@
 //! # }
 //! ```
 //!
-//! [`Client::hold`] takes a lease, and [`Client::stand_in_line`] a lock. [`health::check`] examines
-//! the cluster.
+//! [`Client::hold`] takes a lease, and [`Client::stand_in_line`] a [lock].
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
@@ -31,37 +30,32 @@ mod answers;
 mod backup;
 mod change;
 mod client;
-pub mod direct;
+mod direct;
 mod encoding;
 mod error;
-pub mod health;
-pub mod integer;
-pub mod json;
+mod health;
+mod integer;
+#[doc(hidden)]
+pub mod internal;
+mod json;
 mod local;
 pub mod lock;
 mod machine;
-pub mod memory;
+mod memory;
 mod numbers;
 mod shared;
-#[doc(hidden)] // For `coracle-etcd`.
-pub mod watch_index;
+mod watch_index;
 mod watches;
 
 pub use answers::{Applied, Content, Event, EventKind, Found, Item};
 pub use backup::{Backup, BackupError};
 pub use change::{Change, Mutation, Precondition};
-pub use client::transport::{CommandError, Committed, Renewal, Request, Transport, complete};
-pub use client::{Client, LeaseGuard, LeaseKeeper, Listing, Page, Resources, Until, Usage, Watch};
-pub use client::{Entries, Entry, Reader, operations};
+pub use client::{Client, LeaseGuard, LeaseKeeper, Listing, Page, Until, Usage, Watch};
 pub use coracle_machines::Refusal;
 pub use coracle_machines::store::{Cursor, LeaseId, Life};
 pub use error::StoreError;
-pub use local::{LocalMember, LocalWatch};
-pub use machine::Stored;
-pub use machine::{INIT_BYTES, Key, STANDARD_CAPACITY, SnapshotProgress, Store, mvcc};
-#[doc(hidden)] // For coracle-host.
-pub use numbers::DISTANT;
-pub use numbers::{ParseVersionError, Version, lease_id, lease_index};
+pub use machine::{INIT_BYTES, STANDARD_CAPACITY, Store, Stored};
+pub use numbers::{ParseVersionError, Version};
 pub use watches::Watches;
 
 /// Generates the same cases in every run, so that failures are reproducible.

@@ -20,7 +20,7 @@ use crate::{Store, StoreError, direct};
 use feed::Feed;
 pub use watch::LocalWatch;
 
-/// A member in this process, with the methods of a [`Transport`](crate::Transport).
+/// A member in this process, with the methods of a [`Transport`](crate::internal::Transport).
 ///
 /// Its futures work in any runtime, and any number of them may be in progress. Concurrent reads
 /// share a round of messages. Each request waits for the cluster for at most its `limit`.
@@ -56,23 +56,23 @@ impl LocalMember {
         &self.handle
     }
 
-    /// See [`Transport::known_epoch`](crate::Transport::known_epoch).
+    /// See [`Transport::known_epoch`](crate::internal::Transport::known_epoch).
     pub fn known_epoch(&self) -> Option<Epoch> {
         lock(&self.known).epoch
     }
 
-    /// See [`Transport::epoch_with_versions`](crate::Transport::epoch_with_versions).
+    /// See [`Transport::epoch_with_versions`](crate::internal::Transport::epoch_with_versions).
     pub fn epoch_with_versions(&self) -> Option<Epoch> {
         let known = lock(&self.known);
         known.epoch.filter(|_| known.epoch == known.versioned)
     }
 
-    /// See [`Transport::note_versions`](crate::Transport::note_versions).
+    /// See [`Transport::note_versions`](crate::internal::Transport::note_versions).
     pub fn note_versions(&self, epoch: Epoch) {
         lock(&self.known).versioned = Some(epoch);
     }
 
-    /// See [`Transport::fetch`](crate::Transport::fetch).
+    /// See [`Transport::fetch`](crate::internal::Transport::fetch).
     pub async fn fetch<T: Send + 'static>(
         &self,
         limit: Duration,
@@ -81,7 +81,7 @@ impl LocalMember {
         self.read(limit, |store, epoch| look(&mut Reader::Store(store, epoch))).await?
     }
 
-    /// See [`Transport::keep_alive`](crate::Transport::keep_alive).
+    /// See [`Transport::keep_alive`](crate::internal::Transport::keep_alive).
     pub async fn keep_alive(&self, limit: Duration, lease: LeaseId) -> Result<Renewal, StoreError> {
         let query = encode(&<Query>::Renew(lease));
         let (bytes, pending) = (query.len(), self.handle.begin_renewal_within(limit, query));
@@ -93,7 +93,7 @@ impl LocalMember {
         }
     }
 
-    /// See [`Transport::submit`](crate::Transport::submit).
+    /// See [`Transport::submit`](crate::internal::Transport::submit).
     pub async fn submit(
         &self,
         limit: Duration,

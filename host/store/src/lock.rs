@@ -1,27 +1,26 @@
 //! Distributed locks, granted in order of arrival.
 //!
 //! [`Client::stand_in_line`] waits for a lock and keeps it; [`Client::lines`] lists holders and
-//! waiters. Programs that want no threads step a [`Driver`]. Those with their own client run a
-//! [`Contender`], which makes the decisions without any I/O.
+//! waiters. Programs that want no threads step a [`Driver`].
 //!
 //! A lock is a queue of hidden keys, called places, each under its own lease. The first place holds
 //! the lock.
 
-mod claim;
-mod contender;
+pub(crate) mod claim;
+pub(crate) mod contender;
 mod date;
 mod driver;
 mod exchange;
 mod in_line;
-mod keys;
-mod lines;
-mod opening;
+pub(crate) mod keys;
+pub(crate) mod lines;
+pub(crate) mod opening;
 mod posts;
-mod question;
+pub(crate) mod question;
 mod state;
 #[cfg(test)]
 mod tests;
-mod waiter;
+pub(crate) mod waiter;
 mod watcher;
 
 use std::sync::Arc;
@@ -33,17 +32,15 @@ use crate::error::lacking;
 use crate::shared::Shared;
 use crate::{Change, Client, StoreError};
 
-pub use claim::{Claim, ParseClaimError};
-pub use contender::{
-    Contender, DEFAULT_HOLD, Held, LONGEST_HOLD, LockStatus, LossReason, Next, SHORTEST_HOLD,
-};
-pub use date::agreed_date;
+pub use contender::{DEFAULT_HOLD, Held, LONGEST_HOLD, LockStatus, LossReason, SHORTEST_HOLD};
 pub use driver::Driver;
 pub use lines::{Line, QueueEntry};
-pub use question::{Ask, Question, Reply, Trouble};
-pub use waiter::{Lookout, Waiter};
 pub use watcher::Watcher;
 
+use claim::Claim;
+use contender::{Contender, Next};
+use date::agreed_date;
+use question::{Ask, Question, Reply, Trouble};
 use state::State;
 
 /// Options for acquiring a lock.

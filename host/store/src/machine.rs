@@ -15,11 +15,9 @@ mod reading;
 mod records;
 mod renewals;
 mod restore;
+mod settings;
 mod snapshot;
 mod steps;
-
-use std::panic::{RefUnwindSafe, UnwindSafe};
-use std::time::{Duration, Instant};
 
 use coracle::internal::Restorer;
 use coracle::{
@@ -38,8 +36,9 @@ use coracle_disk::Later;
 
 pub use key::Key;
 pub use progress::SnapshotProgress;
-pub(crate) use reading::Place;
-pub use reading::{Changes, Recorded, Stored};
+pub use reading::Stored;
+pub(crate) use reading::{Changes, Place, Recorded};
+pub use settings::StoreSettings;
 
 use exports::Exports;
 use history::History;
@@ -135,45 +134,6 @@ impl Store {
         }
     }
 
-    /// Serves backups without threads, and times them by `clock`, so that a simulation repeats
-    /// exactly. Encoding a backup then blocks the member.
-    #[must_use]
-    pub fn simulated(
-        self,
-        clock: impl Fn() -> Duration + Send + Sync + UnwindSafe + RefUnwindSafe + 'static,
-    ) -> Self {
-        let origin = Instant::now();
-        Self { exports: Exports::simulated(Box::new(move || origin + clock())), ..self }
-    }
-
-    /// Tells the store how many bytes of memory its node may use, so that
-    /// [`health::check`](crate::health::check) can warn if they are too few for the capacity.
-    #[must_use]
-    pub const fn with_memory(mut self, bytes: u64) -> Self {
-        self.memory = bytes;
-        self
-    }
-
-    /// Sets the memory that this node's history may take once the store has [`mvcc`] revisions. It
-    /// keeps 65,536 changes or 16 MiB in any case.
-    ///
-    /// With `None`, it keeps as many bytes as the store's capacity, but takes at most 128 MiB until
-    /// the first [compaction](mvcc::Command::Compact).
-    #[must_use]
-    pub const fn with_history_bytes(mut self, bytes: Option<u64>) -> Self {
-        self.history_bytes = bytes;
-        self
-    }
-
-    /// Calls `observer` about once for each MiB of a snapshot that is written or restored, possibly
-    /// on another thread.
-    pub fn on_snapshot_progress(
-        &mut self,
-        observer: impl Fn(SnapshotProgress) + Send + Sync + UnwindSafe + RefUnwindSafe + 'static,
-    ) {
-        self.observer = Some(std::sync::Arc::new(observer));
-    }
-
     /// The number of keys.
     #[must_use]
     pub const fn len(&self) -> usize {
@@ -205,7 +165,7 @@ impl Store {
 
     /// Whether the cluster is at level 2 or higher, where keys have versions.
     #[must_use]
-    pub const fn has_versions(&self) -> bool {
+    pub(crate) const fn has_versions(&self) -> bool {
         self.origin > 0
     }
 

@@ -10,7 +10,8 @@ use coracle::StateMachine;
 use coracle_machines::store::{Answer, Query, is_listed};
 use coracle_server::Questions;
 
-use crate::{Key, Store, machine::map::Bytes};
+use crate::Store;
+use crate::machine::{Key, map::Bytes};
 
 /// Holds watch queries until a matching change happens.
 ///

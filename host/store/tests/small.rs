@@ -9,7 +9,8 @@ use coracle_machines::{
         Operation, Query, Response, SmallStore, Value,
     },
 };
-use coracle_store::{Key, STANDARD_CAPACITY, Store};
+use coracle_store::internal::Key;
+use coracle_store::{STANDARD_CAPACITY, Store};
 use proptest::{prelude::*, sample::Index as Pick, test_runner::RngSeed};
 use serde::Serialize;
 

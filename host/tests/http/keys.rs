@@ -237,6 +237,38 @@ fn a_transaction_is_limited_by_its_size_alone_and_a_prefix_is_deleted_at_once() 
 }
 
 #[test]
+fn a_witness_answers_like_a_server() {
+    let nodes = Cluster::of(3).witness().with(STEADY).serve();
+    for (key, length) in [("a", 1), ("b", 500), ("c", 300_000), ("d", 0)] {
+        version(&put(&nodes, &format!("/v1/kv/list/{key}"), &vec![b'v'; length]));
+    }
+    for (request, status) in [
+        ("GET /v1/kv/list/c", 200),
+        ("GET /v1/kv/list/a?json", 200),
+        ("GET /v1/kv/absent", 404),
+        ("GET /v1/kv?prefix=list/", 200),
+        ("GET /v1/kv?prefix=list/&keys", 200),
+        ("GET /v1/kv?prefix=list/&limit=3", 200),
+        ("GET /v1/kv?after=list/a", 200),
+        ("GET /v1/kv?prefix=absent", 200),
+        ("PUT /v1/kv/list/a?if-absent", 412),
+        ("PUT /v1/kv/list/c?if-absent", 412),
+        ("PUT /v1/kv/list/a?if-version=1@0000000000000001", 412),
+        ("PUT /v1/kv/list/a?lease=1", 422),
+        ("POST /v1/leases?ttl=1s", 422),
+        ("POST /v1/leases/1", 404),
+        ("DELETE /v1/leases/1", 200),
+        ("GET /v1/locks/free", 200),
+        ("GET /v1/integer", 200),
+    ] {
+        let [server, witness] = [0, 2].map(|node| ask(nodes.web[node], request, &[], b""));
+        assert_eq!((server.status, witness.status), (status, status), "{request}");
+        assert!(server.body == witness.body, "{request}");
+        assert_eq!(server.header("etag"), witness.header("etag"), "{request}");
+    }
+}
+
+#[test]
 fn a_put_of_a_range_is_refused() {
     let nodes = Cluster::of(1).serve();
     version(&put(&nodes, "/v1/kv/key", b"whole"));

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use coracle_server::{Session, servers_on};
 use coracle_store::Client;
+use coracle_store::internal::open_locks;
 use coracle_udp::Stopwatch;
 use rustix::event::{PollFd, PollFlags, poll};
 use serde_json::{Value, json};
@@ -37,7 +38,7 @@ impl Locks {
         let mut client = Client::new(Session::new(&servers_on(&trio.ports)).unwrap());
         client.session().limit(PATIENCE);
         // As `coracle init` does. Otherwise each test would wait ten seconds for its first lock.
-        client.open_locks().unwrap();
+        open_locks(&mut client, std::time::SystemTime::now()).unwrap();
         Self { trio, folder: Folder::new(name) }
     }
 

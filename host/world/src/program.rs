@@ -22,6 +22,7 @@ use coracle_server::{
     CLUSTER, End, Endpoint, Environment, FastChecksum, HostNode, Member, Outbox, Restore, Server,
     ThreadMachine, Witness,
 };
+use coracle_store::internal::StoreSettings as _;
 use coracle_store::{Backup, Store, Watches};
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;

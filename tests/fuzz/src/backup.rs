@@ -3,8 +3,9 @@
 use coracle::{Index, Moment, StateMachine, Time};
 use coracle_machines::Number;
 use coracle_machines::store::Query;
-use coracle_store::mvcc::KeyRange;
-use coracle_store::{Backup, Change, STANDARD_CAPACITY, Store, direct};
+use coracle_store::internal::direct;
+use coracle_store::internal::mvcc::{KeyRange, Keyspace as _};
+use coracle_store::{Backup, Change, STANDARD_CAPACITY, Store};
 
 use crate::snapshot;
 

@@ -33,7 +33,7 @@ pub use trace::trace_hash;
 
 /// Keeps a store from starting real threads, and from reading the real clock.
 pub fn adopt_store(store: coracle_store::Store) -> coracle_store::Store {
-    store.simulated(|| kernel::kernel().sim.now())
+    coracle_store::internal::StoreSettings::simulated(store, || kernel::kernel().sim.now())
 }
 
 /// The directory that holds `proc` and `sys`. A process has one only if `SYSTEM_ROOT` names it, so

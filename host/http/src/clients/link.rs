@@ -5,10 +5,10 @@ use std::time::Duration;
 use coracle::Epoch;
 use coracle_server::limits::SHORT_BYTES;
 use coracle_server::{Failure, system_clock};
-use coracle_store::{
-    CommandError, Committed, LeaseId, LocalMember, Reader, Renewal, Request, StoreError, Transport,
-    complete,
+use coracle_store::internal::{
+    CommandError, Committed, LocalMember, Reader, Renewal, Request, Transport, complete,
 };
+use coracle_store::{LeaseId, StoreError};
 use tokio::time::timeout;
 
 use super::sessions::{Loan, Sessions, TIMEOUT};

@@ -4,7 +4,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use coracle_server::Handle;
-use coracle_store::{LocalMember, Store};
+use coracle_store::Store;
+use coracle_store::internal::LocalMember;
 
 use crate::batcher::Batcher;
 

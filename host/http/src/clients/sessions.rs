@@ -7,9 +7,8 @@ use std::time::{Duration, Instant};
 
 use coracle_machines::store::{Command, LOCK_PREFIX};
 use coracle_server::Failure;
-use coracle_store::{
-    Client, CommandError, Committed, Request, StoreError, Transport as _, complete,
-};
+use coracle_store::internal::{CommandError, Committed, Request, Transport as _, complete};
+use coracle_store::{Client, StoreError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;

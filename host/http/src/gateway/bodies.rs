@@ -71,7 +71,6 @@ impl Parts {
 
 /// The budget that a protocol's output counts against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)] // For coracle-etcd.
 pub enum Lane {
     /// Responses, which wait for a limited time.
     Responses,

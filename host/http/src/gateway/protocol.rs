@@ -83,13 +83,11 @@ impl Peer {
 
     /// Like `accepts`, but returns what [`revoked`](Self::revoked) needs.
     #[must_use]
-    #[doc(hidden)] // For coracle-etcd.
     pub fn grant(&self, token: &str) -> Option<Grant> {
         self.frontend.access.grant(token)
     }
 
     /// Waits until a token is no longer accepted.
-    #[doc(hidden)] // For coracle-etcd.
     pub async fn revoked(&self, grant: &Grant) {
         let access = &self.frontend.access;
         access.until(|| !access.honours(grant)).await;
@@ -129,20 +127,17 @@ impl Peer {
     }
 
     /// Waits for the memory to build a response. `None` if none becomes free in time.
-    #[doc(hidden)] // For coracle-etcd.
     pub async fn claim(&self, lane: Lane, bytes: usize) -> Option<Reservation> {
         self.frontend.bodies.claim(lane, bytes, &self.parts).await
     }
 
     /// Raises a claim to `bytes` without waiting. If that fails, the claim is emptied.
-    #[doc(hidden)] // For coracle-etcd.
     pub fn try_claim(&self, lane: Lane, claim: &mut Reservation, bytes: usize) -> bool {
         self.frontend.bodies.try_claim(lane, claim, bytes, &self.parts)
     }
 
     /// Marks a claim's response as ready. From now on, the client must read it if others wait.
     #[must_use]
-    #[doc(hidden)] // For coracle-etcd.
     pub fn sending(&self, lane: Lane, claim: Reservation) -> Reservation {
         self.parts.sending(lane, claim)
     }

@@ -143,7 +143,8 @@ impl Collector {
 
     /// Asks the member in this process for its state, without the commands in its log.
     fn portray_own_member(&self) {
-        let Some(member) = self.clients.local().map(coracle_store::LocalMember::handle) else {
+        let Some(member) = self.clients.local().map(coracle_store::internal::LocalMember::handle)
+        else {
             return;
         };
         let sightings = self.sightings.clone();

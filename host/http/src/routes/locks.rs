@@ -13,10 +13,9 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use axum::routing::get;
-use coracle_store::lock::{
-    self, Claim, Contender, DEFAULT_HOLD, Line, LockOptions, LockStatus, QueueEntry, Waiter,
-};
-use coracle_store::{StoreError, Transport as _, Until};
+use coracle_store::internal::{Claim, Transport as _, Waiter, is_lock_name};
+use coracle_store::lock::{self, DEFAULT_HOLD, Line, LockOptions, LockStatus, QueueEntry};
+use coracle_store::{StoreError, Until};
 use serde_json::{Value, json};
 use tokio::select;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -205,9 +204,8 @@ async fn until_held(clients: &Clients, waiter: &mut Waiter, wait: Duration) -> G
 
 fn name(uri: &Uri) -> Result<String, Problem> {
     let name = decode(uri.path().strip_prefix("/v1/locks/").unwrap_or_default())?;
-    let is_valid = |name: &String| Contender::new(name, "", 0, DEFAULT_HOLD).is_some();
     let invalid = || Problem::bad("a lock's name is 1 to 128 bytes of UTF-8, without a zero byte");
-    String::from_utf8(name).ok().filter(is_valid).ok_or_else(invalid)
+    String::from_utf8(name).ok().filter(|name| is_lock_name(name)).ok_or_else(invalid)
 }
 
 /// How to stand in line, and for how long.

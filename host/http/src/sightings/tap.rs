@@ -50,7 +50,6 @@ enum Item {
 }
 
 /// A round of a node's event loop.
-#[doc(hidden)] // For the program.
 pub struct Round<'a> {
     tap: &'a Inner,
     /// `None` while the tap is closed.
@@ -105,7 +104,6 @@ impl Tap {
 
     /// Notes the start of a round. The state at its end gets this time, so that it precedes the
     /// datagrams that it explains.
-    #[doc(hidden)] // For the program.
     #[must_use]
     pub fn begin_round(&self) -> Round<'_> {
         Round { tap: &self.0, began_us: self.0.is_open.load(Ordering::Relaxed).then(now_us) }

@@ -3,7 +3,7 @@
 use coracle_machines::store::{Answer, Query};
 use coracle_machines::{Key, MAX_KEY_BYTES};
 use coracle_server::{Failure, Reason, Session};
-use coracle_store::integer;
+use coracle_store::internal::integer;
 use num_bigint::BigInt;
 
 use crate::text::commands::{LineError, decode, printable, split_word, unquoted, value};

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use coracle_machines::store::MIN_LEASE;
 use coracle_service::{Definition, lock_name};
+use coracle_store::internal::release_places;
 use coracle_store::lock::{LockOptions, LockStatus, Place};
 
 use super::cluster::Cluster;
@@ -128,7 +129,7 @@ impl Queue {
         let (mut client, service) = (self.cluster.client()?, self.cluster.service.clone());
         client.session().open_without_copies();
         self.in_background(move || {
-            if let Err(why) = client.release_places(&lock_name(&service), &who) {
+            if let Err(why) = release_places(&mut client, &lock_name(&service), &who) {
                 log::info!("{service}: the last agent's place is left to expire: {why}");
             }
         })

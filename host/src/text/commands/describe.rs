@@ -4,7 +4,7 @@ use coracle_machines::store::{
     Command, Condition, Expected, LeaseId, Life, List, MAX_OPERATIONS, MAX_PIECE_BYTES, Operation,
     Value,
 };
-use coracle_store::integer::to_big;
+use coracle_store::internal::integer::to_big;
 use log::{Level, log_enabled};
 
 use super::decode;

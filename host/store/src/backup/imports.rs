@@ -4,10 +4,10 @@ use coracle::Epoch;
 use coracle_machines::Number;
 use coracle_machines::store::{Capacity, MAX_LEASE_KEYS, MAX_LEASES};
 
-use super::Backup;
-use crate::mvcc::{
-    Foreign, Import, KeyRange, Lifetime, MAX_KEY_BYTES, MAX_VALUE_BYTES, MIN_LEASE_ID, MIN_SPAN,
-    Misfit,
+use super::{Backup, imported_backup};
+use crate::machine::mvcc::{
+    Foreign, Import, KeyRange, Keyspace as _, Lifetime, MAX_KEY_BYTES, MAX_VALUE_BYTES,
+    MIN_LEASE_ID, MIN_SPAN, Misfit,
 };
 use crate::{STANDARD_CAPACITY, Store};
 
@@ -16,7 +16,7 @@ const PLAIN: Foreign<'_> =
     Foreign { key: b"k", value: b"v", created: 2, modified: 7, count: 3, lease: 0 };
 
 fn load(import: Import) -> Result<Store, Vec<Misfit>> {
-    let backup = Backup::read(Backup::imported(import, Epoch(5))?.as_bytes()).unwrap();
+    let backup = Backup::read(imported_backup(import, Epoch(5))?.as_bytes()).unwrap();
     assert_eq!((backup.version(), backup.epoch(), backup.level()), (9, Epoch(5), 4));
     Ok(backup.load(Store::new(Number::default(), STANDARD_CAPACITY)).unwrap())
 }

@@ -99,8 +99,7 @@ impl Client {
     /// Grants a lease that expires unless it is renewed within `span`. [`hold`](Self::hold) also
     /// renews it.
     ///
-    /// Its id is unique across epochs. For a command that bypasses this client, convert it with
-    /// [`lease_index`](crate::lease_index).
+    /// Its id is unique across epochs.
     ///
     /// # Errors
     /// If the cluster refuses or does not answer. A lease granted without an answer simply expires.

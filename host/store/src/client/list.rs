@@ -62,20 +62,6 @@ impl Client {
         self.gather(prefix.as_ref(), progress, true)
     }
 
-    /// Whether any key has this prefix. Unlike a list, this never raises the cluster's level.
-    ///
-    /// # Errors
-    /// If no node can answer.
-    pub fn has_prefix(&mut self, prefix: impl AsRef<[u8]>) -> Result<bool, StoreError> {
-        let query = Query::List { prefix: prefix.as_ref(), after: None };
-        let found =
-            self.session().ask(&query, |bytes| match postcard::from_bytes(bytes).ok()? {
-                Answer::Keys { keys, .. } => Some(!keys.is_empty()),
-                _ => None,
-            })?;
-        Ok(found == Some(true))
-    }
-
     /// Like [`list`](Self::list), but returns only the lengths of long values.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use coracle::{Epoch, StateMachine as _};
+use coracle_machines::Refusal;
 use coracle_machines::store::{Answer, Cursor, MAX_SHOWN_BYTES, Query};
 use coracle_server::Failure;
 
@@ -126,6 +127,20 @@ impl Reader<'_> {
         let listing = client.gather(prefix, |_| (), true)?;
         let entries = listing.items.into_iter().map(Entry::from).collect();
         Ok(Entries { entries, is_last: true, next: listing.at + 1, epoch: self.epoch() })
+    }
+
+    /// Whether any key has this prefix.
+    ///
+    /// # Errors
+    /// If no node can answer.
+    pub fn has_prefix(&mut self, prefix: &[u8]) -> Result<bool, StoreError> {
+        let Some(prefix) = Key::new(prefix) else {
+            return Err(StoreError::Refused(Refusal::KeyTooLong));
+        };
+        self.ask(&Query::List { prefix, after: None }, |answer| match answer {
+            Answer::Keys { keys, .. } => Some(!keys.is_empty()),
+            _ => None,
+        })
     }
 
     /// Describes a condition that failed in `epoch`. The value is left out if it cannot be read.

@@ -25,28 +25,13 @@ pub struct Usage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Resources {
-    /// The bytes of memory that it may use, if it [knows](crate::Store::with_memory).
+    /// The bytes of memory that it may use, if it knows.
     pub memory: Option<u64>,
     /// The capacity that applies when it leads.
     pub configured: Capacity,
 }
 
 impl Client {
-    /// Reads what the node that answers can hold. To choose the node, give the session one server.
-    ///
-    /// # Errors
-    /// If no node answers, and [`StoreError::Unsupported`] if the one that does is a board.
-    pub fn resources(&mut self) -> Result<Resources, StoreError> {
-        let resources = self.ask(&<Query>::Memory, |answer| match answer {
-            Answer::Memory { bytes, configured } => {
-                Some(Some(Resources { memory: Some(bytes).filter(|bytes| *bytes > 0), configured }))
-            }
-            Answer::Lease(None) => Some(None),
-            _ => None,
-        })?;
-        resources.ok_or(StoreError::Unsupported)
-    }
-
     /// Reads how full the store is. This writes nothing and does not raise the cluster's level.
     ///
     /// # Errors
@@ -58,4 +43,19 @@ impl Client {
             Some(Usage { keys: used.keys, max_keys, bytes: used.bytes, max_bytes, leases })
         })
     }
+}
+
+/// Reads what the node that answers can hold. To choose the node, give the session one server.
+///
+/// # Errors
+/// If no node answers, and [`StoreError::Unsupported`] if the one that does is a board.
+pub fn resources(client: &mut Client) -> Result<Resources, StoreError> {
+    let resources = client.ask(&<Query>::Memory, |answer| match answer {
+        Answer::Memory { bytes, configured } => {
+            Some(Some(Resources { memory: Some(bytes).filter(|bytes| *bytes > 0), configured }))
+        }
+        Answer::Lease(None) => Some(None),
+        _ => None,
+    })?;
+    resources.ok_or(StoreError::Unsupported)
 }

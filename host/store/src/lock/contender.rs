@@ -41,12 +41,12 @@ pub struct Contender {
     is_leaving: bool,
 }
 
-/// The next action of a [`Contender`].
+/// The next action of a contender.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
     /// Send this request.
     Ask(Question),
-    /// Wait this long, unless [`Contender::leave`] or [`Contender::look`] is called.
+    /// Wait this long, unless it is told to leave or to look.
     Wait(Duration),
     /// The contender has finished.
     Nothing,

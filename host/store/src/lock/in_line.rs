@@ -12,8 +12,8 @@ use coracle_machines::store::{
 use super::contender::{AGAIN, DEFAULT_HOLD, Held, LockStatus, LossReason, RENEWALS};
 use super::keys::{MARKER, Marker};
 use super::question::{Ask, Reply};
-use crate::Key;
 use crate::encoding::{counted_on, encode};
+use crate::machine::Key;
 use crate::numbers::DISTANT;
 
 /// A place in line, kept by its lease.

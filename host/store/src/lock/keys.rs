@@ -12,10 +12,15 @@ pub(super) const LOCKS: &[u8] = LOCK_PREFIX;
 /// Its value says in which epoch locks are granted: see [`Marker`].
 pub(super) const MARKER: &[u8] = LOCK_MARKER;
 
+/// Whether a lock may have this name.
+#[must_use]
+pub fn is_lock_name(name: &str) -> bool {
+    !name.is_empty() && name.len() <= MAX_BYTES && !name.contains('\0')
+}
+
 /// The key prefix of a lock's places, or `None` if the name is invalid.
 pub(super) fn line(name: &str) -> Option<Vec<u8>> {
-    let is_valid = !name.is_empty() && name.len() <= MAX_BYTES && !name.contains('\0');
-    is_valid.then(|| [LOCKS, name.as_bytes(), b"\0"].concat())
+    is_lock_name(name).then(|| [LOCKS, name.as_bytes(), b"\0"].concat())
 }
 
 /// Truncates a description to the maximum length.

@@ -38,23 +38,6 @@ impl Client {
     pub fn lines(&mut self, name: Option<&str>) -> Result<Vec<Line>, StoreError> {
         Reader::Session(self).lines(name)
     }
-
-    /// Releases the places that a dead contender has left in a lock's queue, before they expire.
-    ///
-    /// The next in line may start at once. So `who` must have been unique to that contender, and
-    /// both it and the protected work must be known to have ended.
-    ///
-    /// # Errors
-    /// If the cluster does not answer. The places then expire.
-    pub fn release_places(&mut self, name: &str, who: &str) -> Result<(), StoreError> {
-        let Some(prefix) = line(name) else { return Ok(()) };
-        for place in self.list(prefix, |_| {})?.items {
-            if place.value.whole() == Some(who.as_bytes()) {
-                self.change(&Change::new().delete(place.key))?;
-            }
-        }
-        Ok(())
-    }
 }
 
 impl Reader<'_> {
@@ -85,4 +68,21 @@ impl Reader<'_> {
         });
         Ok(lines.collect())
     }
+}
+
+/// Releases the places that a dead contender has left in a lock's queue, before they expire.
+///
+/// The next in line may start at once. So `who` must have been unique to that contender, and
+/// both it and the protected work must be known to have ended.
+///
+/// # Errors
+/// If the cluster does not answer. The places then expire.
+pub fn release_places(client: &mut Client, name: &str, who: &str) -> Result<(), StoreError> {
+    let Some(prefix) = line(name) else { return Ok(()) };
+    for place in client.list(prefix, |_| {})?.items {
+        if place.value.whole() == Some(who.as_bytes()) {
+            client.change(&Change::new().delete(place.key))?;
+        }
+    }
+    Ok(())
 }

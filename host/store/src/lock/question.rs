@@ -5,7 +5,7 @@ use std::time::Duration;
 use coracle::{Epoch, Status};
 use coracle_machines::store::{Answer, Query, Response};
 
-use crate::Key;
+use crate::machine::Key;
 
 /// A request to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

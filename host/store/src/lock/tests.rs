@@ -332,3 +332,10 @@ fn a_question_that_fails_is_not_repeated_at_once() {
         now += longest;
     }
 }
+
+#[test]
+fn a_span_is_from_1_to_60_seconds() {
+    let span =
+        |seconds| super::LockOptions::new().span(Duration::from_secs(seconds)).span.as_secs();
+    assert_eq!([0, 1, 20, 60, 61].map(span), [1, 1, 20, 60, 60]);
+}

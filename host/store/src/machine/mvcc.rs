@@ -12,6 +12,7 @@
 mod apply;
 mod command;
 mod import;
+mod keyspace;
 mod past;
 mod removals;
 mod view;
@@ -22,8 +23,8 @@ pub use command::{
     Target, encode_release, encode_renewal, encode_time_left,
 };
 pub(super) use command::{RAISE, is_granted};
-#[doc(hidden)] // For `coracle-etcd`.
 pub use import::{Foreign, Import, Lifetime, Misfit};
+pub use keyspace::Keyspace;
 pub use past::{Archive, Past, Revision, RevisionError, Update};
 pub(super) use removals::Removals;
 pub use view::{Item, Outcome, Receipt, View};

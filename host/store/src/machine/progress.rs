@@ -80,6 +80,7 @@ mod tests {
     use coracle_machines::store::Command;
 
     use super::*;
+    use crate::machine::StoreSettings as _;
     use crate::{STANDARD_CAPACITY, Store};
 
     struct Buffer(Vec<u8>);

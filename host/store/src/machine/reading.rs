@@ -23,15 +23,14 @@ pub struct Stored {
     pub value: Arc<[u8]>,
     /// The version at which it was set; zero below level 2.
     pub version: u64,
-    /// Its lifetime. A span is the time remaining, and a lease is named by its
-    /// [index](crate::lease_index).
+    /// Its lifetime. A span is the time remaining, and a lease is named by the index of the entry
+    /// that granted it.
     pub life: Life,
 }
 
 /// A page of changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Changes {
+pub(crate) struct Changes {
     /// The cursor for the next page.
     pub next: Cursor,
     /// Whether more changes are already available.
@@ -42,8 +41,7 @@ pub struct Changes {
 
 /// A change to a key, which shares its bytes with the store's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Recorded {
+pub(crate) struct Recorded {
     /// The version of the change.
     pub version: u64,
     /// The key.
@@ -96,7 +94,7 @@ impl Store {
     /// # Errors
     /// The version at which the history starts, if it does not reach back to the cursor. That is
     /// zero below level 2.
-    pub fn changes_since(
+    pub(crate) fn changes_since(
         &self,
         key: &[u8],
         is_prefix: bool,

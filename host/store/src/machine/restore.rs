@@ -13,26 +13,14 @@ use super::snapshot::{self, Thawed};
 /// Where another thread leaves the state that it has read.
 pub(super) type Slot = Arc<Mutex<Option<Thawed>>>;
 
-/// See [`Store::restoring_in_background`].
+/// See [`restoring_in_background`](super::StoreSettings::restoring_in_background).
 #[derive(Clone, Copy)]
 pub(super) struct Background {
-    least_bytes: u64,
-    on_freed: fn(),
+    pub(super) least_bytes: u64,
+    pub(super) on_freed: fn(),
 }
 
 impl Store {
-    /// Lets the storage's thread restore a leader's snapshot, if the old and the new state together take
-    /// at least `least_bytes`. The store is empty meanwhile, which a member hides from its handles, but not
-    /// from a caller that holds its node.
-    ///
-    /// That thread calls `on_freed` between freeing the old state and reading the new one.
-    #[doc(hidden)] // For coracle-host and the simulators.
-    #[must_use]
-    pub const fn restoring_in_background(mut self, least_bytes: u64, on_freed: fn()) -> Self {
-        self.background = Some(Background { least_bytes, on_freed });
-        self
-    }
-
     pub(super) fn restore_now(&mut self, source: &mut impl Source) -> Result<(), BadSnapshot> {
         // The old keys are freed first, so the two states never take memory together.
         drop(self.take_state());

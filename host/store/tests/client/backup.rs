@@ -6,15 +6,16 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use coracle::{Index, Moment, StateMachine, Time};
+use coracle::{Index, Moment, StateMachine, Ticks, Time};
 use coracle_machines::Number;
 use coracle_machines::store::{
-    Answer, BackupReply, BackupStep, Capacity, Command, Query, Response,
+    Answer, BackupReply, BackupStep, Capacity, Command, Query, Response, SmallStore,
 };
 use coracle_server::address::loopback;
 use coracle_server::{Handle, Restore, Server, ThreadMachine};
+use coracle_store::internal::{Key, resources};
 use coracle_store::lock::{LockOptions, LockStatus};
-use coracle_store::{Backup, Change, Client, Key, Life, STANDARD_CAPACITY, Store};
+use coracle_store::{Backup, Change, Client, Life, STANDARD_CAPACITY, Store, StoreError};
 use coracle_udp::members::{Trio, lossy};
 use coracle_udp::waiting::{PATIENCE, SetOnDrop, until};
 
@@ -203,4 +204,14 @@ fn versions_and_tokens_pass_those_that_were_handed_out_after_the_backup() {
     let Life::Span(left) = client.read("brief").unwrap().unwrap().life else { panic!() };
     assert!((3_500_000..=3_636_001).contains(&left), "{left}");
     assert!(token(&mut client) > old_token);
+}
+
+#[test]
+fn a_board_says_that_it_has_neither_backups_nor_figures_of_its_memory() {
+    type Board = SmallStore<1024, 12, heapless::Vec<u8, 200>>;
+    let board = Board::new(Number::ZERO, Capacity { keys: 8, bytes: 512 }, Ticks(1000));
+    let (_member, mut client) = alone(Server::new(board));
+    assert_eq!(resources(&mut client), Err(StoreError::Unsupported));
+    let Err(StoreError::NoBackup(reasons)) = client.backup() else { panic!("it has no memory") };
+    assert_eq!(reasons[0].0, client.session().servers()[0].address);
 }

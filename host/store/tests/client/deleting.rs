@@ -7,7 +7,7 @@ use std::time::Duration;
 use coracle_machines::Number;
 use coracle_machines::store::Response;
 use coracle_server::{Handle, Server};
-use coracle_store::mvcc::{Command, KeyRange, Step};
+use coracle_store::internal::mvcc::{Command, KeyRange, Step};
 use coracle_store::{Change, Client, STANDARD_CAPACITY, Store, StoreError};
 
 use crate::cluster::client;
@@ -31,7 +31,7 @@ fn a_deletion_in_steps_starts_over_for_keys_that_were_set_behind_it() {
         added = deleted;
     };
     assert_eq!(client.delete_in_steps("k/", refill).unwrap().deleted, Some(2 * KEYS as u64));
-    assert_eq!(client.has_prefix("k/"), Ok(false));
+    assert_eq!(client.page("k/", None, 1).unwrap().items, []);
 }
 
 #[test]

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use coracle_store::{Change, Client, LeaseId, Life, Refusal, StoreError, Version, lease_index};
+use coracle_store::internal::lease_index;
+use coracle_store::{Change, Client, LeaseId, Life, Refusal, StoreError, Version};
 
 use crate::cluster::Cluster;
 

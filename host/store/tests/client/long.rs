@@ -6,8 +6,9 @@ use coracle::message::{Answer, Message, Reply};
 use coracle_machines::store::MAX_VALUE_BYTES;
 use coracle_server::decode_token;
 use coracle_server::limits::{COMMAND_BYTES, SHORT_BYTES};
+use coracle_store::internal::direct;
 use coracle_store::{
-    Applied, Change, Client, EventKind, Refusal, STANDARD_CAPACITY, Store, StoreError, direct,
+    Applied, Change, Client, EventKind, Refusal, STANDARD_CAPACITY, Store, StoreError,
 };
 use coracle_udp::waiting::until;
 

@@ -18,9 +18,9 @@ use coracle_kit::built;
 use coracle_machines::Number;
 use coracle_server::Server;
 use coracle_server::address::loopback;
+use coracle_store::internal::{health, lease_index};
 use coracle_store::{
-    Change, Content, Cursor, EventKind, STANDARD_CAPACITY, Store, StoreError, Watch, health,
-    lease_index,
+    Change, Content, Cursor, EventKind, STANDARD_CAPACITY, Store, StoreError, Watch,
 };
 use coracle_udp::waiting::SetOnDrop;
 

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use coracle_server::{Keyring, Session, servers_on};
 use coracle_store::Client;
+use coracle_store::internal::open_locks;
 
 use super::accesses::Web;
 use super::pki::{Issued, LATER};
@@ -48,7 +49,7 @@ impl Node {
             ["node", "--no-console", "--log", "info", "--id", "1"].into_iter().chain(options);
         let process = Process::start(&words.collect::<Vec<_>>());
         let node = Self { process, udp, http, etcd, key_file, authority, folder };
-        node.client().open_locks().unwrap();
+        open_locks(&mut node.client(), std::time::SystemTime::now()).unwrap();
         let admin = node.admin();
         // Somebody else holds the locks that the accesses wait for.
         until("etcd's lock is taken", || {

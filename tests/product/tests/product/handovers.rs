@@ -86,7 +86,7 @@ fn the_error_and_health_name_the_option_if_the_disk_of_the_only_willing_server_h
         let advice = "the disk of node 2 is slow or hangs, and node 3 could lead, but it runs with \
             --never-lead: restart it without that option";
         assert!(why.contains(advice), "{why}");
-        let health = coracle_store::health::check(&mut client, SECOND).to_string();
+        let health = coracle_store::internal::health::check(&mut client, SECOND).to_string();
         assert!(health.contains(advice), "{health}");
 
         sim.configure(3, |spec| spec.never_leads = false);

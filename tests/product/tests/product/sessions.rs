@@ -7,7 +7,8 @@ use std::time::Duration;
 use coracle::TableLimits;
 use coracle_product::{Sim, Spec, Trace};
 use coracle_server::{Submission, Submitted};
-use coracle_store::{Change, direct, mvcc};
+use coracle_store::Change;
+use coracle_store::internal::{direct, mvcc};
 
 use crate::{SECOND, hand_to, status, two_and_a_witness, until_leader, until_settled};
 

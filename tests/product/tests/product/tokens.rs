@@ -2,7 +2,8 @@
 
 use coracle_product::Sim;
 use coracle_server::{Failure, Submission, Submitted, decode_token};
-use coracle_store::{Change, direct};
+use coracle_store::Change;
+use coracle_store::internal::direct;
 
 use crate::{FOREVER, get, hand_to, trio};
 

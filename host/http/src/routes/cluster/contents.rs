@@ -1,5 +1,6 @@
 //! Metrics of the store and its locks.
 
+use coracle_store::internal::Reader;
 use coracle_store::lock::Line;
 use coracle_store::{Client, StoreError, Usage};
 
@@ -16,7 +17,7 @@ pub struct Contents {
 impl Contents {
     pub fn read(client: &mut Client) -> Result<Self, StoreError> {
         let usage = client.usage()?;
-        let has_services = client.has_prefix(coracle_service::PREFIX)?;
+        let has_services = Reader::Session(client).has_prefix(coracle_service::PREFIX.as_ref())?;
         Ok(Self { usage, locks: client.lines(None)?, has_services })
     }
 

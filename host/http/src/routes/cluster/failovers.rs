@@ -101,9 +101,8 @@ async fn local_status(clients: &Clients) -> Option<coracle::Status> {
 /// Whether the local member knows that there are no locks, which saves a session.
 async fn has_no_locks(clients: &Clients) -> bool {
     let Some(local) = clients.local() else { return false };
-    let read =
-        local.fetch(TIMEOUT, |reader| Ok(reader.page(LOCK_PREFIX, None, 1)?.entries.is_empty()));
-    read.await == Ok(true)
+    let read = local.fetch(TIMEOUT, |reader| reader.has_prefix(LOCK_PREFIX));
+    read.await == Ok(false)
 }
 
 impl History {

@@ -6,11 +6,9 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use axum::response::Response;
 use coracle::{EntryId, Epoch};
-use coracle_store::json::{self, Unmet, tagged};
-use coracle_store::{
-    Applied, Change, CommandError, Mutation, Precondition, StoreError, Transport as _, Version,
-    operations,
-};
+use coracle_store::internal::json::{self, Unmet, tagged};
+use coracle_store::internal::{CommandError, Transport as _, operations};
+use coracle_store::{Applied, Change, Mutation, Precondition, StoreError, Version};
 use tokio::time::timeout;
 
 use super::tags;

@@ -7,9 +7,9 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use coracle_machines::LIMIT_BYTES;
 use coracle_machines::store::{Command, Query};
-use coracle_store::integer::{parse, to_number, value};
-use coracle_store::json::applied;
-use coracle_store::{Reader, Request, Transport as _};
+use coracle_store::internal::integer::{parse, to_number, value};
+use coracle_store::internal::json::applied;
+use coracle_store::internal::{Reader, Request, Transport as _};
 use serde_json::json;
 
 use crate::clients::Clients;

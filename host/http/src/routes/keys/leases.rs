@@ -5,7 +5,8 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use coracle_store::{LeaseId, operations};
+use coracle_store::LeaseId;
+use coracle_store::internal::operations;
 use serde_json::json;
 
 use crate::clients::Clients;

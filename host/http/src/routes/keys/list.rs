@@ -10,9 +10,8 @@ use axum::extract::State;
 use axum::http::{HeaderName, HeaderValue, Uri, header};
 use axum::response::{IntoResponse, Response};
 use coracle::Epoch;
-use coracle_store::{
-    Change, Entries, Entry, StoreError, Transport as _, Version, json, operations,
-};
+use coracle_store::internal::{Entries, Entry, Transport as _, json, operations};
+use coracle_store::{Change, StoreError, Version};
 use futures_util::StreamExt as _;
 use futures_util::stream::{iter, try_unfold};
 

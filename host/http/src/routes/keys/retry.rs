@@ -9,8 +9,9 @@ use axum::response::Response;
 use coracle::{EntryId, Epoch, Ticket};
 use coracle_machines::store::{Command, LeaseId, Response as Outcome};
 use coracle_server::decode_token;
-use coracle_store::json::{applied, change, tagged};
-use coracle_store::{Request, StoreError, Transport as _, direct, lease_id};
+use coracle_store::StoreError;
+use coracle_store::internal::json::{applied, change, tagged};
+use coracle_store::internal::{Request, Transport as _, direct, lease_id};
 use serde_json::{Value, json};
 
 use super::change::describe;

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use coracle::Epoch;
 use coracle_machines::store::MAX_PIECE_BYTES;
-use coracle_store::json::Unmet;
-use coracle_store::{Change, Life, Precondition, Stored, Transport as _, Version, operations};
+use coracle_store::internal::json::Unmet;
+use coracle_store::internal::{Transport as _, operations};
+use coracle_store::{Change, Life, Precondition, Stored, Version};
 
 use super::change::{Done, attempt, commit};
 use crate::clients::Clients;

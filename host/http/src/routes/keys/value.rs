@@ -7,7 +7,7 @@ use axum::http::header::{self, HeaderName, HeaderValue};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use coracle_store::json::{found, tagged};
+use coracle_store::internal::json::{found, tagged};
 use coracle_store::{Change, LeaseId, Life, Mutation, Precondition, Stored, Version};
 
 use super::change::{respond, respond_to_put};

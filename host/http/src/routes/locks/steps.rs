@@ -3,7 +3,7 @@
 use std::thread;
 
 use coracle_store::Client;
-use coracle_store::lock::{Lookout, Next, Waiter};
+use coracle_store::internal::{Lookout, Next, Waiter};
 use log::debug;
 use tokio::time::timeout;
 

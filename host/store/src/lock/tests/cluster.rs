@@ -12,7 +12,8 @@ use serde::Serialize;
 
 use super::super::keys::{LOCKS, MARKER};
 use super::super::{Ask, Contender, Question, Reply, Trouble};
-use crate::{Key, Store};
+use crate::Store;
+use crate::machine::Key;
 
 pub struct Cluster {
     store: Store,

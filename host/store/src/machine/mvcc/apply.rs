@@ -1,13 +1,14 @@
 //! Applies the commands.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Mutex, OnceLock, PoisonError, Weak};
 
 use coracle_machines::Refusal;
 use coracle_machines::store::{Life, Response};
 
 use super::command::{Command, KeyRange, MIN_LEASE_ID, MIN_SPAN, Step, granted};
-use super::view::{Item, Outcome, Receipt};
+use super::keyspace::Keyspace as _;
+use super::view::{Item, Outcome};
 use crate::Store;
 use crate::machine::changes::{Effect, deletable};
 use crate::machine::limits;
@@ -25,25 +26,11 @@ pub(in crate::machine) struct Tracking {
 
 /// The receipts that this member's callers wait for, by tag.
 #[derive(Default)]
-pub(in crate::machine) struct Receipts(Mutex<HashMap<u64, Weak<OnceLock<Vec<Outcome>>>>>);
+pub(in crate::machine) struct Receipts(
+    pub(super) Mutex<HashMap<u64, Weak<OnceLock<Vec<Outcome>>>>>,
+);
 
 impl Store {
-    /// Whether the cluster has reached level 4.
-    #[must_use]
-    pub fn has_level_4(&self) -> bool {
-        self.now().level >= 4
-    }
-
-    /// Fills `receipt` when this store applies the transaction with this tag, which should be random.
-    /// It stays empty if the store receives a snapshot instead.
-    pub fn expect(&self, tag: u64, receipt: &Receipt) {
-        let mut receipts = self.receipts.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if receipts.len() == receipts.capacity() {
-            receipts.retain(|_, receipt| receipt.strong_count() > 0);
-        }
-        receipts.insert(tag, Arc::downgrade(receipt));
-    }
-
     pub(in crate::machine) fn apply_mvcc(&mut self, body: &[u8]) -> Result<Response, Refusal> {
         let Ok((command, [])) = postcard::take_from_bytes(body) else {
             return Err(Refusal::Malformed);

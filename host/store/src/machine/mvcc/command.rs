@@ -26,7 +26,7 @@ pub const MIN_LEASE_ID: i64 = i64::MIN + (1 << 54);
 pub enum Command<'a> {
     /// Runs steps atomically; answered by `DeletedKeys`.
     Run {
-        /// Identifies the [receipt](crate::Store::expect) that gets the outcomes, or zero for none.
+        /// Identifies the [receipt](super::Keyspace::expect) that gets the outcomes, or zero for none.
         tag: u64,
         /// The steps.
         #[serde(borrow)]

@@ -15,7 +15,7 @@ use crate::machine::records::{End, Record, Terms, record_bytes};
 use crate::machine::snapshot::Frozen;
 
 /// Collects the keys of one revision, and checks them against the store's limits.
-/// [`Backup::imported`](crate::Backup::imported) takes the result.
+/// [`imported_backup`](crate::internal::imported_backup) takes the result.
 #[derive(Debug)]
 pub struct Import {
     revision: u64,

@@ -20,13 +20,13 @@ use crate::numbers::DISTANT;
 /// the changes in memory that leave the store's history.
 #[derive(Clone, Debug)]
 pub struct Archive {
-    view: View,
-    version: u64,
-    tracking: Option<Tracking>,
-    timeline: Timeline,
+    pub(super) view: View,
+    pub(super) version: u64,
+    pub(super) tracking: Option<Tracking>,
+    pub(super) timeline: Timeline,
     /// The revision from which `timeline` has all changes, with what they replaced.
-    oldest: u64,
-    removals: Removals,
+    pub(super) oldest: u64,
+    pub(super) removals: Removals,
 }
 
 /// The changes of one revision, with each key at most once.
@@ -70,49 +70,8 @@ pub enum RevisionError {
 }
 
 impl Store {
-    /// Whether the store tracks revisions, and a watch could start at the present one. If not, commit
-    /// any [`Command`](super::Command) first.
-    #[must_use]
-    pub fn has_revisions(&self) -> bool {
-        self.tracking.is_some() && self.oldest_change() <= self.version()
-    }
-
-    /// The keys and the history as they are now.
-    #[must_use]
-    pub fn archive(&self) -> Archive {
-        Archive {
-            view: self.view(),
-            version: self.version(),
-            tracking: self.tracking,
-            timeline: self.history.timeline().clone(),
-            oldest: self.oldest_change(),
-            removals: self.removals.clone(),
-        }
-    }
-
-    /// Like [`Archive::past`]. In the member's loop, take an [`archive`](Self::archive) instead.
-    ///
-    /// # Errors
-    /// If that revision is not available.
-    pub fn past(&self, range: &KeyRange, revision: u64) -> Result<Past, RevisionError> {
-        self.archive().past(range, revision)
-    }
-
-    /// Like [`Archive::revisions`]. In the member's loop, take an [`archive`](Self::archive) instead.
-    ///
-    /// # Errors
-    /// If `from` is not available.
-    pub fn revisions(
-        &self,
-        range: &KeyRange,
-        (from, through): (u64, u64),
-        bytes: usize,
-    ) -> Result<(Vec<Revision>, u64), RevisionError> {
-        self.archive().revisions(range, (from, through), bytes)
-    }
-
     /// The revision from which the history has all changes, with what they replaced.
-    fn oldest_change(&self) -> u64 {
+    pub(super) fn oldest_change(&self) -> u64 {
         let complete = match self.history.from() {
             0 => self.version() + 1,
             from if from <= self.origin => 0,
@@ -131,7 +90,6 @@ impl Archive {
     }
 
     /// Whether a search from this revision on passes over only a few changes.
-    #[doc(hidden)] // For `coracle-etcd`.
     #[must_use]
     pub fn is_recent(&self, revision: u64) -> bool {
         let first = self.timeline.since(revision).next();

@@ -6,6 +6,7 @@ use coracle_machines::{Number, Refusal};
 use proptest::prelude::*;
 
 use super::*;
+use crate::machine::StoreSettings as _;
 use crate::machine::steps::during;
 use crate::numbers::DISTANT;
 use crate::{Change, STANDARD_CAPACITY, Store, direct};
@@ -103,7 +104,7 @@ proptest! {
         prop_assert!(seen.iter().flatten().all(|item| *item.value != *b"undone" && item.key[0] != 0));
         let (mut copy, mut from) = (BTreeMap::new(), 1);
         while from <= store.version() {
-            let (revisions, next) = store.revisions(&KeyRange::ALL, (from, u64::MAX), 300).unwrap();
+            let (revisions, next) = store.archive().revisions(&KeyRange::ALL, (from, u64::MAX), 300).unwrap();
             for Revision { number, updates } in revisions {
                 for Update { key, before, after } in updates {
                     prop_assert_eq!(copy.remove(&key), before);
@@ -115,7 +116,7 @@ proptest! {
         }
         prop_assert!(copy.values().eq(seen.last().unwrap()));
         for (revision, items) in (0..).zip(&seen).skip(1) {
-            prop_assert_eq!(&all(&store.past(&KeyRange::ALL, revision).unwrap().view()), items);
+            prop_assert_eq!(&all(&store.archive().past(&KeyRange::ALL, revision).unwrap().view()), items);
         }
         prop_assert_eq!(all(&restored(&store).view()), all(&store.view()));
         prop_assert_eq!(snapshot(&restored(&store)), snapshot(&store));
@@ -143,7 +144,10 @@ fn keys_are_tracked_from_the_first_command_on_every_member_alike() {
         native(store, &Change::new().set("a", "newer"));
         let [Item { created, modified, count, .. }] = all(&store.view())[..] else { panic!() };
         assert_eq!((created, modified, count, store.has_revisions()), (3, 5, 3, true));
-        assert_eq!(store.past(&KeyRange::ALL, 2).err(), Some(RevisionError::Compacted(4)));
+        assert_eq!(
+            store.archive().past(&KeyRange::ALL, 2).err(),
+            Some(RevisionError::Compacted(4))
+        );
     }
     let bytes = snapshot(&store);
     assert_eq!((bytes[0], &bytes), (4, &snapshot(&other)));
@@ -172,7 +176,8 @@ fn a_forgotten_revision_serves_only_if_its_range_has_not_changed() {
         run(&mut store, vec![put(key, "", 0)]).unwrap();
     }
     let since = |store: &Store, key: &str| {
-        let found = store.revisions(&KeyRange::key(key.as_bytes()), (2, u64::MAX), usize::MAX);
+        let found =
+            store.archive().revisions(&KeyRange::key(key.as_bytes()), (2, u64::MAX), usize::MAX);
         found.map(|(revisions, _)| revisions.iter().map(|it| it.number).collect::<Vec<_>>())
     };
     let mut other = restored(&store);
@@ -186,7 +191,7 @@ fn a_forgotten_revision_serves_only_if_its_range_has_not_changed() {
 
 /// The revisions of the changes to a range, from one on.
 fn numbers(store: &Store, range: &KeyRange, from: u64) -> Result<Vec<u64>, RevisionError> {
-    let (revisions, _) = store.revisions(range, (from, u64::MAX), usize::MAX)?;
+    let (revisions, _) = store.archive().revisions(range, (from, u64::MAX), usize::MAX)?;
     Ok(revisions.iter().map(|it| it.number).collect())
 }
 
@@ -290,7 +295,7 @@ fn a_setting_limits_the_history_before_and_after_a_compaction() {
 fn a_long_history_of_other_keys_is_searched_in_pages() {
     let mut store = new();
     (0..100).for_each(|_| drop(run(&mut store, vec![put("busy", "", 0)])));
-    assert_eq!(store.revisions(&prefix("quiet"), (1, 100), 160), Ok((Vec::new(), 12)));
+    assert_eq!(store.archive().revisions(&prefix("quiet"), (1, 100), 160), Ok((Vec::new(), 12)));
 }
 
 #[test]
@@ -321,7 +326,7 @@ fn an_archive_is_taken_without_a_search_and_outlives_the_history() {
     assert_eq!((steps, archive.reaches(2)), (0, false));
     churn(&mut store, 60);
     run(&mut store, vec![Step::Delete(prefix("quiet"))]).unwrap();
-    assert!(store.past(&KeyRange::ALL, 5000).is_err());
+    assert!(store.archive().past(&KeyRange::ALL, 5000).is_err());
 
     // Each key is undone once, however often it has changed.
     let past = archive.past(&KeyRange::ALL, 5000).unwrap();
@@ -351,7 +356,7 @@ fn a_compaction_is_replicated_and_only_moves_forward() {
     let responses = [9, 2, 2].map(|it| apply(&mut store, &Command::Compact(it).encode()));
     let refused = [Refusal::FutureRevision, Refusal::Compacted].map(Response::Refused);
     assert_eq!(responses, [refused[0], Response::Done, refused[1]]);
-    let errors = [1, 2, 9].map(|revision| store.past(&KeyRange::ALL, revision).err());
+    let errors = [1, 2, 9].map(|revision| store.archive().past(&KeyRange::ALL, revision).err());
     assert_eq!(errors, [Some(RevisionError::Compacted(2)), None, Some(RevisionError::Future)]);
     assert_eq!(apply(&mut restored(&store), &Command::Compact(1).encode()), refused[1]);
 }
@@ -367,7 +372,7 @@ fn a_granted_lease_never_meets_one_that_is_named_after_its_entry() {
     );
     assert_eq!(apply(&mut store, &grant), Response::Refused(Refusal::LeaseExists));
     assert_eq!(apply(&mut store, &encode_release(i64::MIN + 2)), Response::Deleted(false));
-    let query: Query<crate::Key> = postcard::from_bytes(&encode_time_left(2)).unwrap();
+    let query: Query<crate::machine::Key> = postcard::from_bytes(&encode_time_left(2)).unwrap();
     assert!(Store::is_renewal(&query) && store.renew(&query, Time(4000)));
     assert_eq!(store.query(&query), Answer::Lease(Some(5001)));
     assert_eq!(apply(&mut store, &encode_release(2)), Response::Deleted(true));

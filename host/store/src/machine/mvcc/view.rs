@@ -3,8 +3,7 @@
 use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 
-use super::command::{Compare, KeyRange, MIN_LEASE_ID, Step, Target, external, granted};
-use crate::Store;
+use super::command::{Compare, KeyRange, Step, Target, external};
 use crate::machine::map::{Bytes, Map};
 use crate::machine::records::{End, Record};
 
@@ -29,7 +28,7 @@ pub struct Item {
     pub modified: u64,
     /// The number of times that it was set since its creation.
     pub count: u64,
-    /// Its lease: zero for none, and below [`MIN_LEASE_ID`] if [`Grant`](super::Command::Grant) did
+    /// Its lease: zero for none, and below [`MIN_LEASE_ID`](super::MIN_LEASE_ID) if [`Grant`](super::Command::Grant) did
     /// not create it.
     pub lease: i64,
 }
@@ -50,26 +49,6 @@ pub enum Outcome {
 
 /// Receives the outcomes of a transaction. They can be far longer than a session could keep.
 pub type Receipt = Arc<OnceLock<Vec<Outcome>>>;
-
-impl Store {
-    /// The keys as they are now.
-    #[must_use]
-    pub fn view(&self) -> View {
-        View { map: self.records.map().clone(), origin: self.origin }
-    }
-
-    /// The ids of the leases from [`Grant`](super::Command::Grant).
-    #[must_use]
-    pub fn granted_leases(&self) -> Vec<i64> {
-        self.records.leases().range(granted(MIN_LEASE_ID)..).map(|(id, _)| external(*id)).collect()
-    }
-
-    /// The duration in milliseconds and the keys of a lease from [`Grant`](super::Command::Grant).
-    #[must_use]
-    pub fn granted_lease(&self, id: i64) -> Option<(u64, impl Iterator<Item = &Arc<[u8]>>)> {
-        self.records.leases().get(&granted(id)).map(|lease| (lease.terms.span, lease.keys.iter()))
-    }
-}
 
 impl View {
     /// The keys of a range, in order.

@@ -9,7 +9,7 @@ use super::{
     model::{Command, Life, Operation, Value},
     roomy, snapshot,
 };
-use crate::{Key, machine::steps::during};
+use crate::machine::{Key, steps::during};
 
 fn key(number: u64) -> Vec<u8> {
     format!("directory {:03}/{number:06}", number % 1000).into_bytes()

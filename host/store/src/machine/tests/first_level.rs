@@ -8,7 +8,8 @@ use coracle_machines::{
 use proptest::prelude::*;
 
 use super::{Store, encoded, snapshot};
-use crate::{INIT_BYTES, Key, STANDARD_CAPACITY};
+use crate::machine::Key;
+use crate::{INIT_BYTES, STANDARD_CAPACITY};
 
 type Old = Machine<Box<[u8]>, Box<[Slot]>, 512, INIT_BYTES>;
 

@@ -13,7 +13,8 @@ use super::{
     model::{Change, Command, End, Item, Life, Model, Operation, Precondition, Value},
     snapshot,
 };
-use crate::{Key, STANDARD_CAPACITY};
+use crate::STANDARD_CAPACITY;
+use crate::machine::Key;
 
 #[derive(Clone, Debug)]
 enum Step {

@@ -10,7 +10,7 @@ use super::{
     model::{Command, Life, Operation, Value},
     new, snapshot,
 };
-use crate::Key;
+use crate::machine::Key;
 
 /// A store in which nothing is as it was at first.
 fn lived() -> Store {

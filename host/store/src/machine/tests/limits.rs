@@ -11,7 +11,7 @@ use super::{
     model::{Command, Life, Operation, Value},
     new, roomy, snapshot,
 };
-use crate::Key;
+use crate::machine::Key;
 
 const FULL_LEASE: u32 = 4096;
 

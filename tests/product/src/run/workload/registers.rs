@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use coracle_server::{Failure, decode_token};
-use coracle_store::{Change, Client, EventKind, StoreError, direct};
+use coracle_store::internal::direct;
+use coracle_store::{Change, Client, EventKind, StoreError};
 
 use super::history::{Outcome, Read, Watched, WriteId};
 use crate::excuses;

@@ -16,6 +16,7 @@ use coracle_service::{
     View, changes, lock_name,
 };
 use coracle_store::Client;
+use coracle_store::internal::release_places;
 use coracle_store::lock::{LockOptions, LockStatus};
 
 pub const SERVICE: &str = "shop";
@@ -481,7 +482,9 @@ impl Server {
     fn release(&self, place: Option<Rc<Place>>, predecessor: Option<String>) {
         place.iter().for_each(|place| place.is_leaving.set(true));
         if let Some(who) = predecessor {
-            self.spawn(move |server| _ = server.client().release_places(&lock_name(SERVICE), &who));
+            self.spawn(move |server| {
+                _ = release_places(&mut server.client(), &lock_name(SERVICE), &who);
+            });
         }
     }
 

@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use axum::body::Bytes;
 use coracle::Epoch;
-use coracle_store::{Content, Event, EventKind, LocalMember, StoreError};
+use coracle_store::internal::{LocalMember, event_position};
+use coracle_store::{Content, Event, EventKind, StoreError};
 use tokio::sync::OnceCell;
 
 use super::data;
@@ -33,7 +34,7 @@ impl LongEvents {
         let EventKind::Set(Content::Long(length)) = event.what else {
             return Ok(data(event, epoch).into());
         };
-        let cell = self.cell((epoch.0, event.version, event.key.clone(), event.position()));
+        let cell = self.cell((epoch.0, event.version, event.key.clone(), event_position(event)));
         cell.get_or_try_init(|| async {
             let reservation = budget.reserve(JSON_EXPANSION * length).await;
             let mut event = event.clone();

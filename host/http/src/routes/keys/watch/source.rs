@@ -5,7 +5,8 @@ use std::thread;
 use std::time::Duration;
 
 use coracle::Epoch;
-use coracle_store::{Event, LocalWatch, StoreError, Version, Watch, operations};
+use coracle_store::internal::{LocalWatch, operations};
+use coracle_store::{Event, StoreError, Version, Watch};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::time::timeout;
