@@ -42,6 +42,8 @@ type Returning = DropGuard<Borrowed, fn(Borrowed)>;
 
 struct Borrowed {
     pooled: Pooled,
+    /// Whether its commands are [changes](super::Clients::writer), which show if the cluster is down.
+    is_for_changes: bool,
     /// Whether its session belongs to a token, so that it must not be reused.
     is_spent: bool,
     sessions: Arc<Sessions>,
@@ -83,8 +85,13 @@ impl Sessions {
                 Pooled { client: Client::new(session), changed: None }
             }
         };
-        let borrowed =
-            Borrowed { pooled, is_spent: false, sessions: Arc::clone(self), _permit: permit };
+        let borrowed = Borrowed {
+            pooled,
+            is_for_changes: is_change,
+            is_spent: false,
+            sessions: Arc::clone(self),
+            _permit: permit,
+        };
         Ok(Loan(Arc::new(Mutex::new(DropGuard::new(borrowed, Borrowed::give_back)))))
     }
 
@@ -141,13 +148,13 @@ impl Loan {
 
 impl Borrowed {
     fn submit(&mut self, limit: Duration, request: Request) -> Result<Committed, CommandError> {
-        let needs_copies = matches!(request, Request::Command { needs_copies: true, .. });
-        let is_doubtful = |at: Instant| self.sessions.is_silent() || at.elapsed() > MAX_IDLE;
+        let is_outage = self.is_for_changes && self.sessions.is_silent();
+        let is_doubtful = |changed: Instant| is_outage || changed.elapsed() > MAX_IDLE;
         match request {
             Request::Resume(_) => self.is_spent = true,
             // Its session may have been evicted, or the cluster may be down.
             Request::Command { .. } if self.pooled.changed.is_some_and(is_doubtful) => {
-                self.probe(needs_copies)?;
+                self.probe()?;
             }
             Request::Command { .. } => {}
         }
@@ -155,15 +162,16 @@ impl Borrowed {
         self.pooled.changed = Some(Instant::now());
         let result = complete(self.pooled.client.submit(request));
         self.is_spent |= result.as_ref().is_err_and(|failed| failed.error.is_unknown());
-        if needs_copies && result.is_ok() {
+        if self.is_for_changes && result.is_ok() {
             self.sessions.set_silent(false);
         }
         result
     }
 
     /// Commits a no-op in the client's session. If that has expired, the next command opens another.
-    fn probe(&mut self, needs_copies: bool) -> Result<(), StoreError> {
-        // No lock has this key.
+    fn probe(&mut self) -> Result<(), StoreError> {
+        // Locks work without the required copies, and so must their no-op. No lock has this key.
+        let needs_copies = self.is_for_changes;
         let nothing =
             if needs_copies { Command::Sum(0, 0) } else { Command::Delete { key: LOCK_PREFIX } };
         let bytes = postcard::to_vec(&nothing).unwrap_or_default();
