@@ -45,7 +45,9 @@ impl Counters {
     pub fn take(&self, run: &Run) -> [(&str, Option<Vec<u8>>); 2] {
         let mut client = run.patient_client();
         self.keys.each_ref().map(|key| {
-            let value = run.persist("reading a counter", || client.value(key));
+            let value = run.persist("reading a counter", || {
+                super::workload::registers::any_value(&mut client, key)
+            });
             let change = Change::new().delete(key.as_str());
             run.persist("deleting a counter", || client.change(&change));
             (key.as_str(), value)

@@ -115,7 +115,7 @@ pub(super) fn full_disks(run: &Rc<Run>) {
         }
         // Nothing can expire, so this does not count as service.
         let deadline = run.sim.now() + run.plan.bound();
-        while let Err(error) = client.value("filler") {
+        while let Err(error) = registers::any_value(&mut client, "filler") {
             let is_even = run.voters().len().is_multiple_of(2);
             let is_reluctant = run.reluctant().is_some_and(|id| full.contains(&id));
             if error.to_string().contains("is full")

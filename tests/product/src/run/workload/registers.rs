@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use coracle_machines::store::{Answer, Query};
 use coracle_server::{Failure, decode_token};
-use coracle_store::internal::direct;
+use coracle_store::internal::{Key, Reader, direct};
 use coracle_store::{Change, Client, EventKind, StoreError};
 
 use super::history::{Outcome, Read, Watched, WriteId};
@@ -90,6 +91,19 @@ pub(super) fn commit(
     result.map(|applied| applied.version())
 }
 
+/// Reads a value, even from a member that knows only level 1.
+pub(crate) fn any_value(client: &mut Client, key: &str) -> Result<Option<Vec<u8>>, StoreError> {
+    match client.value(key) {
+        Err(StoreError::Unsupported) => {}
+        result => return result,
+    }
+    let query = Query::Get(Key::new(key.as_bytes()).expect("the key is short"));
+    Reader::Session(client).ask(&query, |answer| match answer {
+        Answer::Value(value) => Some(value.map(<[u8]>::to_vec)),
+        _ => None,
+    })
+}
+
 /// Whether the error says that the command or its session has ended, which leaves nothing to retry.
 fn is_final<T>(result: &Result<T, StoreError>) -> bool {
     let Err(StoreError::Failure(Failure::Unknown(why))) = result else { return false };
@@ -105,7 +119,7 @@ pub(crate) fn read(run: &Run, client: &mut Client, key: u8) -> Result<Option<Wri
         let version = found.as_ref().map(|it| it.version);
         (found.map(|found| found.value), version)
     } else {
-        (client.value(name(key))?, None)
+        (any_value(client, &name(key))?, None)
     };
     let saw = found.map(|found| writer(run, &found));
     run.sim.say(format_args!("read of key {key}: write {saw:?}, version {version:?}"));
