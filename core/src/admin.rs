@@ -101,7 +101,7 @@ pub enum FoundAloneError {
     OtherEpoch(Epoch),
     /// The node holds no data.
     Blank,
-    /// A leader was heard within the minimum election timeout. Only an older node omits its id.
+    /// A leader was heard within the minimum election timeout.
     HasLeader(Option<NodeId>),
     /// A majority of the voters answers, and will elect a leader.
     HasQuorum,
@@ -122,7 +122,3 @@ pub enum FoundAloneError {
     /// The log holds a command of another state machine, or of a later version. It would be lost.
     Undecodable,
 }
-
-/// The earlier name of [`FoundAloneError`].
-#[deprecated(note = "it is called FoundAloneError")]
-pub type FoundError = FoundAloneError;

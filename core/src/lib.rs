@@ -7,8 +7,8 @@
 //! | run a member | [`Node`], [`Platform`], [`Options`], [`Timing`], [`Event`] |
 //! | define the replicated state | [`StateMachine`], with [`Sink`] and [`Source`] for snapshots |
 //! | send commands from any member | [`Caller`] |
-//! | send commands from outside | [`Client`], [`MachineClient`], [`ServerAddress`], [`Ticket`] |
-//! | read without a round trip | [`ReadLease`] |
+//! | send commands from outside | [`Client`], [`MachineClient`], [`Server`], [`Ticket`] |
+//! | read without a round trip | [`Lease`] |
 //! | upgrade the state machine in a running cluster | [`Era`], [`StateMachine::level_of`] |
 //! | store state | [`Storage`], [`Volatile`], [`VolatileSnapshots`] |
 //! | change the members | [`Change`], [`Configuration`] |
@@ -19,9 +19,7 @@
 //!
 //! The modules group the other types by topic. Each can also be imported from the crate's root.
 //!
-//! On a server, `coracle-server` provides the socket, threads and disk. Where a sibling crate uses
-//! one of these names for something else, import an alias: [`ServerAddress`], [`ReadLease`],
-//! [`MembershipChange`], [`NodeCondition`] or [`NodeEvent`].
+//! On a server, `coracle-server` provides the socket, threads and disk.
 //!
 //! The repository also has C bindings, a firmware template and a manual, which `mdbook serve docs`
 //! renders.
@@ -293,7 +291,6 @@
 extern crate alloc;
 
 mod admin;
-mod aliases;
 mod bytes;
 mod client;
 mod configuration;
@@ -368,7 +365,6 @@ pub mod internal {
 
 /// The options, events and outcomes of a [`Client`], and its typed variant.
 pub mod clients {
-    pub use crate::aliases::ServerAddress;
     pub use crate::client::{
         AnswerBytes, ClientCounters, ClientDropped, ClientEvent, ClientOptions, ClientSetupError,
         Fate, MachineClient, MachineEvent, Outcome, RetryError, Server, StartError, Ticket,
@@ -388,7 +384,6 @@ pub mod durability {
 /// Encryption and authentication of datagrams, with the `envelope` feature.
 #[cfg(feature = "envelope")]
 pub mod encryption {
-    pub use crate::aliases::EnvelopeKey;
     pub use crate::envelope::{
         ENVELOPE_BYTES, ENVELOPE_FRONT, Envelope, EnvelopeCounters, Key, KeyError, MAX_KEYS,
         MEETING_BYTES, Opened, Refused,
@@ -404,10 +399,7 @@ pub mod identifiers {
 
 /// A cluster's members, and the requests that change them.
 pub mod membership {
-    #[allow(deprecated, reason = "users of an earlier version have it")]
-    pub use crate::admin::FoundError;
     pub use crate::admin::{Change, ChangeError, FoundAloneError, TransferError};
-    pub use crate::aliases::MembershipChange;
     pub use crate::configuration::{
         Address, Configuration, MAX_MEMBERS, Member, Members, Part, encode_members,
     };
@@ -415,7 +407,6 @@ pub mod membership {
 
 /// A node's status and counters.
 pub mod monitoring {
-    pub use crate::aliases::NodeCondition;
     pub use crate::raft::{NarrowPath, Situation};
     pub use crate::status::{
         Condition, Counters, Crowding, Gauge, Health, Limits, PeerPage, PeerStatus, ProgressStatus,
@@ -426,7 +417,6 @@ pub mod monitoring {
 
 /// The parts of a [`Platform`], a node's capacities, and the errors of starting one.
 pub mod node_setup {
-    pub use crate::aliases::ReadLease;
     pub use crate::configuration::MIN_DATAGRAM;
     pub use crate::log::{Array, Buffers, MIN_LOG_BYTES, MIN_LOG_SLOTS, Memory, Slot};
     #[cfg(feature = "alloc")]
@@ -441,7 +431,6 @@ pub mod node_setup {
 
 /// The inputs and outputs of a loop around a [`Node`], a [`Raft`] or a [`Witness`].
 pub mod polling {
-    pub use crate::aliases::NodeEvent;
     pub use crate::destination::Destination;
     pub use crate::log::{Entry, EntryKind, LogError};
     pub use crate::raft::{

@@ -44,6 +44,16 @@ pub enum Message<'a> {
     ChunkReply(ChunkReply),
     /// The leader's order to a voter to campaign immediately (thesis 3.10).
     TimeoutNow(TimeoutNow),
+    /// What one member's program tells another's. The protocol does not act on it.
+    Signal(Signal),
+    /// A candidate's request for the entries that it lacks.
+    Ask(Ask),
+    /// The reply to an ask.
+    Lend(Lend<'a>),
+    /// A leader's request for a promise not to vote, or a voter's grant (thesis 6.4.1).
+    Promise(Promise),
+    /// A committed index that the receiver has acknowledged. It exposes a stale copy of a member.
+    Reminder(Index),
     /// A client's request.
     Request(Request<'a>),
     /// The reply to a client.
@@ -98,7 +108,8 @@ pub enum AdminAnswer<'a> {
 }
 
 impl Message<'_> {
-    /// The sender's term, or the term that it requests; `None` for messages without one.
+    /// The sender's term, or the term that it requests; `None` for messages that never raise the
+    /// receiver's term.
     pub(crate) const fn term(&self) -> Option<Term> {
         Some(match self {
             Self::PreVote(request) | Self::Vote(request) => request.term,
@@ -114,6 +125,11 @@ impl Message<'_> {
             | Self::HelloReply(_)
             | Self::Boot(_)
             | Self::BootReply(_)
+            | Self::Signal(_)
+            | Self::Ask(_)
+            | Self::Lend(_)
+            | Self::Promise(_)
+            | Self::Reminder(_)
             | Self::Request(_)
             | Self::Reply(_) => return None,
         })
@@ -350,32 +366,51 @@ pub struct ReadReply {
     pub index: Index,
 }
 
+/// What a member's program supports, or asks another's for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "defmt", derive(defmt::Format))]
+pub enum Signal {
+    /// Asks for the highest command level that the receiver supports, and tells the sender's.
+    LevelQuestion(u8),
+    /// The highest command level that the sender supports.
+    LevelAnswer(u8),
+    /// Asks whether the receiver applies long commands.
+    LongQuestion,
+    /// The sender applies long commands.
+    LongAnswer,
+    /// Asks the leader to announce commits without waiting for its next append.
+    CommitRequest,
+}
+
 /// A candidate's request for entries, to a voter that has refused it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Ask {
+#[cfg_attr(feature = "defmt", derive(defmt::Format))]
+pub struct Ask {
     /// The term that it is campaigning for.
-    pub(crate) term: Term,
+    pub term: Term,
     /// Its last entry.
-    pub(crate) last: EntryId,
+    pub last: EntryId,
     /// It needs the entries after this one.
-    pub(crate) at: EntryId,
+    pub at: EntryId,
 }
 
 /// The reply to an [`Ask`]. To a pre-candidate it is a grant, which may name a committed entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Lend<'a> {
-    /// `term` and `last` echo the request.
-    pub(crate) term: Term,
-    pub(crate) last: EntryId,
+#[cfg_attr(feature = "defmt", derive(defmt::Format))]
+pub struct Lend<'a> {
+    /// The term of the request.
+    pub term: Term,
+    /// The last entry of the request.
+    pub last: EntryId,
     /// The entry before `run`, or `None` if nothing is lent. With an empty `run`, a hint where the
     /// logs may match.
-    pub(crate) prev: Option<EntryId>,
+    pub prev: Option<EntryId>,
     /// The entries, as in an append.
-    pub(crate) run: &'a [u8],
+    pub run: &'a [u8],
 }
 
 impl Lend<'_> {
-    /// A grant that names a committed entry. Versions up to 0.1.2 read only its term.
+    /// A grant that names a committed entry.
     pub(crate) fn with_committed(term: Term, committed: EntryId) -> Self {
         Self { term, last: EntryId::default(), prev: Some(committed), run: &[] }
     }
@@ -389,13 +424,16 @@ impl Lend<'_> {
 
 /// A leader's request for a promise, or a voter's grant, which echoes the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Promise {
-    pub(crate) is_grant: bool,
-    pub(crate) term: Term,
+#[cfg_attr(feature = "defmt", derive(defmt::Format))]
+pub struct Promise {
+    /// Whether this is the grant.
+    pub is_grant: bool,
+    /// The leader's term.
+    pub term: Term,
     /// The leader's clock when it asked.
-    pub(crate) asked_at: Ticks,
+    pub asked_at: Ticks,
     /// How long the promise must last; zero if the leader does not know the length of its ticks.
-    pub(crate) microseconds: u64,
+    pub microseconds: u64,
 }
 
 impl Promise {
@@ -414,7 +452,7 @@ pub struct Request<'a> {
     pub want: Want<'a>,
     /// Zeros that make the request as long as the longest reply that the client expects. A reply is
     /// never longer than its request, to prevent traffic amplification. In a status request, a
-    /// leading 1 also asks for the node's [`Health`](crate::Health).
+    /// leading 1 asks for all of the [`Status`](crate::Status).
     #[serde(with = "crate::bytes")]
     pub padding: &'a [u8],
 }

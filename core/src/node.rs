@@ -43,6 +43,7 @@ use rand_core::Rng;
 use crate::destination::Destination;
 use crate::log::Memory;
 use crate::machine::{SmallMembers, StateMachine};
+use crate::message::Signal;
 use crate::raft::{
     BufferTooSmall, ClientRequest, Dropped, Output, ProposalFate, ProposeError, Raft, ReadError,
     ReadId, Reads, Received, Situation, Violation,
@@ -52,7 +53,7 @@ use crate::seal::Seal;
 use crate::status::Outsiders;
 use crate::status::{Gauge, Health, RoleName, SpareKeys, StaleCredentials, Status};
 use crate::storage::{Persisted, Receipt, Storage, Upcoming};
-use crate::types::{EntryId, Epoch, NodeId, Ticks};
+use crate::types::{EntryId, Epoch, MemberId, NodeId, Ticks};
 use crate::version::Version;
 use pending::PendingTable;
 use sessions::Sessions;
@@ -406,29 +407,34 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// [`Dropped`] gives the reason if the datagram was dropped. Drops are also counted.
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub fn step(&mut self, from: P::Address, datagram: &[u8]) -> Result<(), Dropped> {
-        if self.take_level(datagram) {
-            return Ok(());
-        }
-        #[cfg(feature = "alloc")]
-        if crate::raft::is_level_message(datagram) && self.take_signal(datagram) {
-            return Ok(());
-        }
         self.raft.set_room(self.storage.room());
         match self.raft.step(datagram)? {
-            Received::Peer => {}
+            Received::Peer => {
+                if let Some((peer, member, signal)) = self.raft.take_signal() {
+                    self.on_signal(peer, member, signal);
+                }
+            }
             Received::Client(request) => self.on_request(from, &request),
             Received::Piece(piece) => self.on_piece(&piece),
         }
         Ok(())
     }
 
-    /// The older name of [`step`](Self::step).
-    ///
-    /// # Errors
-    /// See [`step`](Self::step).
-    #[inline(always)]
-    pub fn receive(&mut self, from: P::Address, datagram: &[u8]) -> Result<(), Dropped> {
-        self.step(from, datagram)
+    /// A node drops the signals that concern features which it lacks.
+    #[cold]
+    fn on_signal(&mut self, peer: usize, member: MemberId, signal: Signal) {
+        match signal {
+            Signal::LevelQuestion(level) => self.on_level(member, level, Some(peer)),
+            Signal::LevelAnswer(level) => self.on_level(member, level, None),
+            #[cfg(feature = "alloc")]
+            Signal::LongQuestion => self.on_long_question(peer),
+            #[cfg(feature = "alloc")]
+            Signal::LongAnswer => self.on_long_answer(member),
+            #[cfg(feature = "alloc")]
+            Signal::CommitRequest => self.on_commit_request(peer),
+            #[cfg(not(feature = "alloc"))]
+            Signal::LongQuestion | Signal::LongAnswer | Signal::CommitRequest => {}
+        }
     }
 
     /// Handles a client request that is already decoded, for drivers that log or forward requests.

@@ -88,9 +88,6 @@ pub(crate) use epochs::survivor::Founding;
 pub(crate) use link::ids_hash;
 pub(crate) use reads::lease::promise_microseconds;
 pub(crate) use receive::is_implausible_term;
-#[cfg(feature = "alloc")]
-pub(crate) use signals::hosts::Signal;
-pub(crate) use signals::levels::{LevelMessage, is_level_message};
 pub(crate) use snapshots::save::Submitted;
 pub(crate) use storage::image::Retained;
 
@@ -99,6 +96,7 @@ use rand_core::Rng;
 
 use crate::configuration::Configuration;
 use crate::log::{Log, Memory};
+use crate::message::Signal;
 use crate::options::Options;
 use crate::peer_set::PeerSet;
 use crate::seal::Seal;
@@ -175,6 +173,8 @@ pub struct Raft<M, R, S, const N: usize> {
     min_copies: u8,
     /// Whether a follower may need a snapshot that does not exist yet.
     is_snapshot_wanted: bool,
+    /// The signal in the last datagram, with its sender's link, until the node takes it.
+    signal: Option<(u8, Signal)>,
 
     // Sets of peers.
     /// Peers that are due a request, such as an append or a vote request.

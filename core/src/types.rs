@@ -300,13 +300,6 @@ impl MemberId {
     pub const fn has_incarnation(self) -> bool {
         self.incarnation.0 != 0
     }
-
-    /// The earlier name of [`has_incarnation`](Self::has_incarnation).
-    #[deprecated(note = "it is called has_incarnation")]
-    #[must_use]
-    pub const fn has_life(self) -> bool {
-        self.has_incarnation()
-    }
 }
 
 /// The persistent state other than the log (figure 2).
@@ -339,15 +332,6 @@ mod tests {
                 assert_eq!(incarnation.is_stored(), is_stored, "{drawn:x}");
                 assert_eq!(incarnation.0 << 16, drawn << 16, "{drawn:x}");
             }
-        }
-    }
-
-    #[test]
-    #[expect(deprecated, reason = "programs written against earlier versions call it")]
-    fn the_earlier_name_of_a_function_does_the_same() {
-        for incarnation in [0, 1] {
-            let member = MemberId { id: NodeId(1), incarnation: Incarnation(incarnation) };
-            assert_eq!(member.has_life(), incarnation == 1);
         }
     }
 }

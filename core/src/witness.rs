@@ -309,15 +309,6 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         Ok(self.servers.get(place).map(|server| server.id))
     }
 
-    /// The older name of [`step`](Self::step).
-    ///
-    /// # Errors
-    /// See [`step`](Self::step).
-    #[inline(always)]
-    pub fn receive(&mut self, from: A, datagram: &[u8]) -> Result<Option<NodeId>, Dropped> {
-        self.step(from, datagram)
-    }
-
     /// Returns the next action. Writes come before the datagrams that depend on them.
     ///
     /// # Errors

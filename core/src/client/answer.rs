@@ -55,15 +55,6 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         taken
     }
 
-    /// The older name of [`step`](Self::step).
-    ///
-    /// # Errors
-    /// See [`step`](Self::step).
-    #[inline(always)]
-    pub fn receive(&mut self, from: A, datagram: &[u8]) -> Result<(), ClientDropped> {
-        self.step(from, datagram)
-    }
-
     fn take<const OPERATOR: bool>(
         &mut self,
         from: A,

@@ -83,7 +83,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     ///
     /// A change takes a second round trip, which binds it to the leader's current member list. A
     /// delayed copy therefore cannot undo a later change. That needs nine spare bytes in the
-    /// datagram, and a leader newer than 0.1.0 build 2.
+    /// datagram.
     ///
     /// # Errors
     /// [`StartError`]: nothing has changed.
@@ -95,8 +95,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     /// zero.
     ///
     /// A delayed or retransmitted copy then has no effect once another leader has been elected.
-    /// This applies to [`Admin::Transfer`] and [`Admin::FoundAlone`]. Older versions ignore the
-    /// term.
+    /// This applies to [`Admin::Transfer`] and [`Admin::FoundAlone`].
     ///
     /// If leadership has already been transferred in that term, the reply names the new leader, as
     /// the first reply did.

@@ -161,15 +161,6 @@ where
         self.client.step(from, datagram)
     }
 
-    /// The older name of [`step`](Self::step).
-    ///
-    /// # Errors
-    /// See [`step`](Self::step).
-    #[inline(always)]
-    pub fn receive(&mut self, from: A, datagram: &[u8]) -> Result<(), ClientDropped> {
-        self.step(from, datagram)
-    }
-
     /// Sets the clock; see [`Node::tell_time`](crate::Node::tell_time).
     pub fn tell_time(&mut self, now: Ticks) {
         self.client.tell_time(now);

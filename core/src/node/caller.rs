@@ -144,20 +144,6 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
         node.step(from, datagram)
     }
 
-    /// The older name of [`step`](Self::step).
-    ///
-    /// # Errors
-    /// See [`step`](Self::step).
-    #[inline(always)]
-    pub fn receive<const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>(
-        &mut self,
-        node: &mut Node<P, MEMBERS, SESSIONS, PENDING>,
-        from: P::Address,
-        datagram: &[u8],
-    ) -> Result<(), crate::Dropped> {
-        self.step(node, from, datagram)
-    }
-
     fn is_for_us(&self, datagram: &[u8]) -> bool {
         wire::client_of(datagram) == Some(self.client.client().id()) && wire::is_reply(datagram)
     }

@@ -6,12 +6,12 @@ use super::{Destination, Node, Platform};
 use crate::era::Time;
 use crate::log::Entry;
 use crate::machine::StateMachine;
-use crate::message::Refusal;
+use crate::message::{Message, Refusal, Signal};
 use crate::peer_set::PeerSet;
-use crate::raft::{LevelMessage, ProposeError, is_level_message};
+use crate::raft::ProposeError;
 use crate::status::{RoleName, Upgrade};
 use crate::storage::Storage;
-use crate::types::{EntryId, Term, Ticks};
+use crate::types::{EntryId, MemberId, Term, Ticks};
 use crate::varint;
 use crate::wire::writer::Writer;
 
@@ -132,20 +132,15 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
-    /// Handles a member's level question or answer.
+    /// Records a member's level. `asker` is its link, if it asks for ours.
     #[inline]
-    pub(super) fn take_level(&mut self, datagram: &[u8]) -> bool {
-        let Some(era) = self.machine.era_mut() else { return false };
-        if !is_level_message(datagram) {
-            return false;
-        }
-        let Some((peer, member, message)) = self.raft.read_level(datagram) else { return false };
-        era.learn(member, message.level);
-        if !message.is_answer {
+    pub(super) fn on_level(&mut self, member: MemberId, level: u8, asker: Option<usize>) {
+        let Some(era) = self.machine.era_mut() else { return };
+        era.learn(member, level);
+        if let Some(peer) = asker {
             era.answers.insert(peer);
             era.is_time_requested = true;
         }
-        true
     }
 
     /// Writes the next level question or answer.
@@ -160,8 +155,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             let pending = if is_answer { &mut era.answers } else { &mut era.questions };
             let peer = pending.first()?;
             pending.remove(peer);
-            let message = LevelMessage { level: era.known, is_answer };
-            if let Some(length) = self.raft.write_level(peer, message, buffer) {
+            let signal = if is_answer { Signal::LevelAnswer } else { Signal::LevelQuestion };
+            // A member that does not know our tag yet is asked later.
+            let message = Message::Signal(signal(era.known));
+            if let Some(length) = self.raft.seal_tagged(peer, &message, buffer) {
                 let (id, address) = self.raft.peer_at(peer);
                 return Some((Destination::Peer(id, address), length));
             }

@@ -83,15 +83,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         received
     }
 
-    /// The older name of [`step`](Self::step).
-    ///
-    /// # Errors
-    /// See [`step`](Self::step).
-    #[inline(always)]
-    pub fn receive<'d>(&mut self, datagram: &'d [u8]) -> Result<Received<'d>, Dropped> {
-        self.step(datagram)
-    }
-
     /// Checks that an already decoded client request is for this node.
     ///
     /// # Errors
@@ -179,20 +170,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             let reply = body::read_append_reply(body).ok_or(DecodeError::Body)?;
             self.mark_tag_known(peer);
             self.step_append_reply(peer, &reply);
-            return Ok(());
-        }
-        if matches!(kind, Kind::Ask | Kind::Lend) {
-            return self.step_lending(peer, kind, body);
-        }
-        if kind == Kind::Reminder {
-            self.on_reminder(body::read_reminder(body).ok_or(DecodeError::Body)?);
-            return Ok(());
-        }
-        if kind == Kind::Promise {
-            let promise = body::read_promise(body).ok_or(DecodeError::Body)?;
-            // A grant exists only in the tagged form.
-            self.mark_tag_known(peer);
-            self.on_promise(peer, number, promise);
             return Ok(());
         }
         self.step_rare(peer, number, kind, body)
@@ -315,6 +292,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             | Message::TimeoutNow(_) => {
                 return self.step_in_epoch(peer, number, introduction, message);
             }
+            // These exist only in the tagged form.
+            Message::Signal(_)
+            | Message::Ask(_)
+            | Message::Lend(_)
+            | Message::Promise(_)
+            | Message::Reminder(_) => return Err(Dropped::Impossible),
             Message::Chunk(_) | Message::Request(_) | Message::Reply(_) => {
                 return Err(Dropped::Impossible);
             }
@@ -353,6 +336,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 | Message::Chunk(_)
                 | Message::ChunkReply(_)
                 | Message::TimeoutNow(_)
+                | Message::Signal(_)
+                | Message::Ask(_)
+                | Message::Lend(_)
+                | Message::Promise(_)
+                | Message::Reminder(_)
                 | Message::Request(_)
                 | Message::Reply(_) => return Err(Dropped::Misdirected),
             }
@@ -436,6 +424,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 self.observe_term(order.term);
                 self.on_timeout_now(peer, number);
             }
+            Message::Signal(signal) => self.on_signal(peer, *signal),
+            Message::Ask(ask) => self.on_ask(peer, *ask),
+            Message::Lend(lend) => self.on_lend(peer, lend),
+            Message::Promise(promise) => self.on_promise(peer, number, *promise),
+            Message::Reminder(index) => self.on_reminder(*index),
             Message::Hello(_)
             | Message::HelloReply(_)
             | Message::Boot(_)

@@ -160,6 +160,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             reads: ReadQueue::default(),
             snapshot: None,
             is_snapshot_wanted: false,
+            signal: None,
             saving: None,
             snapshot_retry_at: Ticks(0),
             incoming: None,

@@ -55,6 +55,18 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.seal_to(peer, route, message, buffer)
     }
 
+    /// Seals a message that exists only in the tagged form, unless the peer does not know our tag
+    /// yet.
+    pub(crate) fn seal_tagged(
+        &mut self,
+        peer: usize,
+        message: &Message<'_>,
+        buffer: &mut [u8],
+    ) -> Option<usize> {
+        self.links.get(peer).filter(|link| link.knows_tag)?;
+        self.seal(peer, message, buffer)
+    }
+
     /// Seals a message to the incarnation `to` of a peer that may be outside the epoch.
     #[inline(never)]
     pub(super) fn seal_outside(

@@ -9,30 +9,29 @@ use crate::configuration::Members;
 use crate::encode::derived;
 use crate::message::{
     Append, AppendOutcome, AppendReply, Ask, BootReply, Chunk, ChunkOutcome, ChunkReply, Hello,
-    HelloReply, Lend, Message, Promise, ReadReply, ReadRequest, Standing, TimeoutNow, VoteReply,
-    VoteRequest,
+    HelloReply, Lend, Message, Promise, ReadReply, ReadRequest, Signal, Standing, TimeoutNow,
+    VoteReply, VoteRequest,
 };
 use crate::sizes::Sizes;
 use crate::snapshot::SnapshotName;
 use crate::types::{EntryId, Epoch, Index, Term, Ticks};
 
 macro_rules! kinds {
-    ($($name:ident = $code:literal),*; $($other:ident = $other_code:literal),* $(,)?) => {
+    ($($name:ident = $code:literal,)*) => {
         /// The message type of a body.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(crate) enum Kind { $($name,)* $($other),* }
+        pub(crate) enum Kind { $($name),* }
 
         impl Kind {
             #[cfg_attr(target_pointer_width = "64", inline)]
             pub(crate) const fn code(self) -> u8 {
-                match self { $(Self::$name => $code,)* $(Self::$other => $other_code),* }
+                match self { $(Self::$name => $code),* }
             }
 
             #[cfg_attr(target_pointer_width = "64", inline)]
             pub(crate) const fn from_code(code: u8) -> Option<Self> {
                 match code {
                     $($code => Some(Self::$name),)*
-                    $($other_code => Some(Self::$other),)*
                     _ => None,
                 }
             }
@@ -64,10 +63,8 @@ kinds! {
     Reply = 14,
     Chunk = 15,
     ChunkReply = 16,
-    TimeoutNow = 17;
-    // `Message` is exhaustive, so later kinds are decoded by the module of `raft/` that handles
-    // them.
-    Level = 18,
+    TimeoutNow = 17,
+    Signal = 18,
     Ask = 19,
     Lend = 20,
     Promise = 21,
@@ -133,8 +130,25 @@ pub(crate) fn write_to_peer(message: &Message<'_>, writer: &mut Writer<'_>) -> O
             }
         }
         Message::TimeoutNow(order) => writer.varint(order.term.0),
+        Message::Signal(signal) => write_signal(*signal, writer),
+        Message::Ask(ask) => write_ask(ask, writer),
+        Message::Lend(lend) => write_lend(lend, writer),
+        Message::Promise(promise) => write_promise(promise, writer),
+        Message::Reminder(index) => writer.varint(index.0),
         Message::Request(_) | Message::Reply(_) => None,
     }
+}
+
+fn write_signal(signal: Signal, writer: &mut Writer<'_>) -> Option<()> {
+    let (code, level) = match signal {
+        Signal::LevelQuestion(level) => (0, Some(level)),
+        Signal::LevelAnswer(level) => (1, Some(level)),
+        Signal::LongQuestion => (2, None),
+        Signal::LongAnswer => (3, None),
+        Signal::CommitRequest => (4, None),
+    };
+    writer.byte(code)?;
+    level.map_or(Some(()), |level| writer.byte(level))
 }
 
 fn write_hello_reply(reply: &HelloReply, writer: &mut Writer<'_>) -> Option<()> {
@@ -275,7 +289,12 @@ pub(crate) fn read_for_member(kind: Kind, body: &[u8]) -> Result<Message<'_>, De
         Kind::ChunkReply => read_chunk_reply(body).map(Message::ChunkReply),
         Kind::TimeoutNow => read_timeout_now(body).map(Message::TimeoutNow),
         Kind::Request => read_request(body).map(Message::Request),
-        Kind::Reply | Kind::Level | Kind::Ask | Kind::Lend | Kind::Promise | Kind::Reminder => None,
+        Kind::Signal => read_signal(body).map(Message::Signal),
+        Kind::Ask => read_ask(body).map(Message::Ask),
+        Kind::Lend => read_lend(body).map(Message::Lend),
+        Kind::Promise => read_promise(body).map(Message::Promise),
+        Kind::Reminder => read_reminder(body).map(Message::Reminder),
+        Kind::Reply => None,
     };
     message.ok_or(DecodeError::Body)
 }
@@ -340,6 +359,17 @@ fn read_boot_reply(body: &[u8]) -> Option<BootReply> {
     reader.end(BootReply { epoch, accepted })
 }
 
+const fn read_signal(body: &[u8]) -> Option<Signal> {
+    Some(match *body {
+        [0, level] => Signal::LevelQuestion(level),
+        [1, level] => Signal::LevelAnswer(level),
+        [2] => Signal::LongQuestion,
+        [3] => Signal::LongAnswer,
+        [4] => Signal::CommitRequest,
+        _ => return None,
+    })
+}
+
 pub(crate) fn read_ask(body: &[u8]) -> Option<Ask> {
     let mut reader = Reader(body);
     let term = Term(reader.varint()?);
@@ -348,7 +378,7 @@ pub(crate) fn read_ask(body: &[u8]) -> Option<Ask> {
     reader.end(Ask { term, last, at })
 }
 
-pub(crate) fn read_lend(body: &[u8]) -> Option<Lend<'_>> {
+fn read_lend(body: &[u8]) -> Option<Lend<'_>> {
     let mut reader = Reader(body);
     let term = Term(reader.varint()?);
     let last = reader.entry_id()?;
@@ -368,7 +398,7 @@ pub(crate) fn read_promise(body: &[u8]) -> Option<Promise> {
     reader.end(Promise { is_grant, term, asked_at, microseconds })
 }
 
-pub(crate) fn read_reminder(body: &[u8]) -> Option<Index> {
+fn read_reminder(body: &[u8]) -> Option<Index> {
     let mut reader = Reader(body);
     let index = Index(reader.varint()?);
     reader.end(index)

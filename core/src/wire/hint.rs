@@ -1,11 +1,11 @@
-//! Extensions in the first bytes of a request's padding, which older versions ignore.
+//! Extensions in the first bytes of a request's padding.
 
 use crate::types::{Epoch, Index, Term};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PaddingHint {
     None,
-    /// The reply may include fields that older clients do not understand.
+    /// Asks for all fields of the status.
     More,
     /// The request is valid only in this term.
     InTerm(Term),

@@ -11,16 +11,46 @@ use crate::admin::Change;
 use crate::configuration::Address;
 use crate::encode::derived;
 use crate::message::{
-    Admin, Answer, BootReply, HELLO_PADDING, Hello, HelloReply, Message, Refusal, Reply, Request,
-    Standing, Want,
+    Admin, Answer, Ask, BootReply, HELLO_PADDING, Hello, HelloReply, Lend, Message, Promise,
+    Refusal, Reply, Request, Signal, Standing, Want,
 };
 use crate::sizes::{LogSize, Sizes};
-use crate::types::{EntryId, Epoch, Incarnation, Index, MemberId, NodeId, Nonce, SessionId, Term};
+use crate::types::{
+    EntryId, Epoch, Incarnation, Index, MemberId, NodeId, Nonce, SessionId, Term, Ticks,
+};
 
 #[test]
 fn handwritten_bodies_are_those_that_serde_derives() {
     for message in samples() {
         assert_eq!(read_derived(message.kind(), &bytes_of(&message)), Some(message));
+    }
+}
+
+#[test]
+fn the_rare_messages_have_the_bytes_of_the_specification() {
+    let (term, last) = (Term(3), EntryId { term: Term(2), index: Index(9) });
+    let at = EntryId { term: Term(1), index: Index(4) };
+    let promise = Promise { is_grant: true, term, asked_at: Ticks(7), microseconds: 300 };
+    let vectors: [(_, _, &[u8]); _] = [
+        (Message::Signal(Signal::LevelQuestion(4)), 18, &[0, 4]),
+        (Message::Signal(Signal::LevelAnswer(3)), 18, &[1, 3]),
+        (Message::Signal(Signal::LongQuestion), 18, &[2]),
+        (Message::Signal(Signal::LongAnswer), 18, &[3]),
+        (Message::Signal(Signal::CommitRequest), 18, &[4]),
+        (Message::Ask(Ask { term, last, at }), 19, &[3, 2, 9, 1, 4]),
+        (Message::Lend(Lend { term, last, prev: None, run: &[] }), 20, &[3, 2, 9, 0]),
+        (Message::Lend(Lend { term, last, prev: Some(at), run: &[8] }), 20, &[3, 2, 9, 1, 1, 4, 8]),
+        (Message::Promise(promise), 21, &[1, 3, 7, 0xac, 2]),
+        (Message::Reminder(Index(300)), 22, &[0xac, 2]),
+    ];
+    for (message, code, bytes) in vectors {
+        assert_eq!((message.kind().code(), &*bytes_of(&message)), (code, bytes));
+        assert_eq!(body::read(message.kind(), bytes), Ok(message));
+        each_mutation(bytes, |body| {
+            if let Ok(read) = body::read(message.kind(), body) {
+                assert_eq!(bytes_of(&read), body, "{read:?} has a second encoding");
+            }
+        });
     }
 }
 

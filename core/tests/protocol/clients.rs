@@ -47,10 +47,3 @@ fn answer<R: Rng>(client: &mut Asker<R>, delay: u64, answer: Answer<'_>) {
     let length = wire::encode(&header, &reply, &Checksum, &mut buffer).unwrap();
     client.step(to, &buffer[..length]).unwrap();
 }
-
-#[test]
-fn the_older_name_of_step_reports_a_drop_too() {
-    let dropped = Err(ClientDropped::Undecodable(DecodeError::TooShort));
-    assert_eq!(client().receive(1, &[]), dropped);
-    assert_eq!(MachineClient::<Sum, _, _, _, 3, 64>::new(client()).receive(1, &[]), dropped);
-}

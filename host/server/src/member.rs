@@ -294,13 +294,6 @@ impl<M: ThreadMachine> Member<M> {
         }
     }
 
-    /// The older name of [`tell_time`](Self::tell_time). Unlike the core's `tick`, it takes the
-    /// current time.
-    #[doc(hidden)] // An earlier name.
-    pub fn tick(&mut self, now: Ticks) -> io::Result<()> {
-        self.tell_time(now)
-    }
-
     fn set_time(&mut self, now: Ticks) {
         self.node.storage_mut().tell_time(now);
         let elapsed = self.node_clock.count(&self.node, now.since(self.now));
@@ -344,18 +337,6 @@ impl<M: ThreadMachine> Member<M> {
         if let Err(error) = self.reorder.receive(&mut self.node, from, datagram) {
             self.on_dropped(from, datagram, error, out);
         }
-    }
-
-    /// The older name of [`step`](Self::step).
-    #[inline(always)]
-    pub fn receive(
-        &mut self,
-        now: Ticks,
-        from: Endpoint,
-        datagram: &mut [u8],
-        out: &mut dyn Outbox,
-    ) {
-        self.step(now, from, datagram, out);
     }
 
     /// The leader, if it is another member and its address is known.

@@ -327,11 +327,6 @@ impl Session {
         self.query_epoch
     }
 
-    /// An earlier name of [`query_epoch`](Self::query_epoch).
-    pub const fn world(&self) -> Option<Epoch> {
-        self.query_epoch
-    }
-
     /// The node that answered last.
     pub const fn answered_by(&self) -> Option<NodeId> {
         self.answered_by

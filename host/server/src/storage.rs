@@ -309,13 +309,6 @@ impl HostStorage {
         }
     }
 
-    /// The older name of [`tell_time`](Self::tell_time). Unlike the core's `tick`, it takes the
-    /// current time.
-    #[doc(hidden)] // An earlier name.
-    pub fn tick(&mut self, now: Ticks) {
-        self.tell_time(now);
-    }
-
     /// Returns the writes completed since the last call.
     ///
     /// # Errors

@@ -4,7 +4,7 @@
 
 use coracle::message::{
     Admin, Answer, AppendOutcome, AppendReply, Chunk, ChunkOutcome, ChunkReply, Message, Reply,
-    Standing, VoteReply, VoteRequest, Want,
+    Signal, Standing, VoteReply, VoteRequest, Want,
 };
 use coracle::{EntryId, Term};
 use coracle_disk::walk;
@@ -46,7 +46,7 @@ pub enum Kind {
     Client,
     /// The reply to a client.
     Reply,
-    /// Anything that is not a [`Message`].
+    /// A rare message between members, or bytes that are no message.
     Other,
 }
 
@@ -71,6 +71,11 @@ impl Kind {
             | Message::HelloReply(_)
             | Message::Boot(_)
             | Message::BootReply(_) => Self::Hello,
+            Message::Signal(_)
+            | Message::Ask(_)
+            | Message::Lend(_)
+            | Message::Promise(_)
+            | Message::Reminder(_) => Self::Other,
             Message::Request(_) => Self::Client,
             Message::Reply(_) => Self::Reply,
         }
@@ -122,10 +127,15 @@ pub const fn term(message: &Message<'_>) -> Option<Term> {
         Message::Chunk(chunk) => chunk.term,
         Message::ChunkReply(reply) => reply.term,
         Message::TimeoutNow(order) => order.term,
+        Message::Ask(ask) => ask.term,
+        Message::Lend(lend) => lend.term,
+        Message::Promise(promise) => promise.term,
         Message::Hello(_)
         | Message::HelloReply(_)
         | Message::Boot(_)
         | Message::BootReply(_)
+        | Message::Signal(_)
+        | Message::Reminder(_)
         | Message::Request(_)
         | Message::Reply(_) => return None,
     })
@@ -160,6 +170,13 @@ pub fn text(message: &Message<'_>) -> String {
         Message::TimeoutNow(order) => {
             format!("order from the leader of term {} to start an election at once", order.term)
         }
+        Message::Signal(Signal::CommitRequest) => "asks to hear of commits at once".to_owned(),
+        Message::Signal(_) => "tells which commands it knows".to_owned(),
+        Message::Ask(_) => "asks for entries that it lacks to be elected".to_owned(),
+        Message::Lend(_) => "lends entries to a candidate".to_owned(),
+        Message::Promise(promise) if promise.is_grant => "promises not to vote for now".to_owned(),
+        Message::Promise(_) => "asks for a promise not to vote for now".to_owned(),
+        Message::Reminder(index) => format!("reminds of the acknowledged entry {index}"),
         Message::Hello(_) => "hello".to_owned(),
         Message::HelloReply(reply) => format!("hello reply, {}", standing(&reply.standing)),
         Message::Boot(members) => format!("proposal of a new cluster of {}", members.count()),

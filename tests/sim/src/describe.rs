@@ -61,6 +61,11 @@ fn describe_message(message: &Message<'_>) -> String {
         | Message::ReadRequest(_)
         | Message::ReadReply(_)
         | Message::ChunkReply(_)
+        | Message::Signal(_)
+        | Message::Ask(_)
+        | Message::Lend(_)
+        | Message::Promise(_)
+        | Message::Reminder(_)
         | Message::TimeoutNow(_) => format!("{message:?}"),
     }
 }

@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
+use crate::message::Signal;
 use crate::node::{Node, Platform};
-use crate::raft::Signal;
 use crate::types::{MemberId, NodeId, Term, Ticks};
 
 /// Whether a leader would take a long command now.
@@ -16,7 +16,7 @@ pub enum LongReadiness {
     Busy,
     /// It is asking the members whether they apply long commands.
     Asking,
-    /// This member has not confirmed that: it is an older version or a board, or it is down.
+    /// This member has not confirmed that: it is a board, or it is down.
     Blocked(NodeId),
 }
 

@@ -3,14 +3,14 @@
 use alloc::vec::Vec;
 
 use crate::destination::Destination;
+use crate::message::{Message, Signal};
 use crate::node::{Node, Platform};
 use crate::peer_set::PeerSet;
-use crate::raft::Signal;
-use crate::types::{Index, Term, Ticks};
+use crate::types::{Index, MemberId, Term, Ticks};
 
 #[derive(Debug, Default)]
 pub(super) struct Signals {
-    /// The peers that are due each of `Signal::ALL`.
+    /// The peers that are due each of [`SIGNALS`].
     due: [PeerSet; 3],
     /// The followers at which somebody waits for commits.
     listeners: Vec<Listener>,
@@ -55,35 +55,32 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 
     pub(super) fn send_signal(&mut self, signal: Signal, to: PeerSet) {
-        let mut all = Signal::ALL.into_iter().zip(&mut self.long.signals.due);
+        let mut all = SIGNALS.into_iter().zip(&mut self.long.signals.due);
         if let Some((_, due)) = all.find(|(kind, _)| *kind == signal) {
             (*due, self.long.has_work) = (due.union(to), true);
         }
     }
 
-    /// Handles a member's signal. Returns false if the datagram is not one.
-    #[cold]
-    pub(in crate::node) fn take_signal(&mut self, datagram: &[u8]) -> bool {
-        let Some((peer, member, signal)) = self.raft.read_signal(datagram) else { return false };
-        match signal {
-            Signal::LongQuestion if !self.long.is_allowed() => {}
-            Signal::LongQuestion => {
-                let mut to = PeerSet::EMPTY;
-                to.insert(peer);
-                self.send_signal(Signal::LongAnswer, to);
-            }
-            Signal::LongAnswer => self.long.gate.confirm(member),
-            Signal::CommitRequest => {
-                let until = self.raft.now().plus(self.raft.shortest_election().times(4));
-                let listeners = &mut self.long.signals.listeners;
-                match listeners.iter_mut().find(|listener| listener.peer == peer) {
-                    Some(listener) => listener.until = until,
-                    None => listeners.push(Listener { peer, announced: Index::ZERO, until }),
-                }
-                self.long.has_work = true;
-            }
+    pub(in crate::node) fn on_long_question(&mut self, peer: usize) {
+        if self.long.is_allowed() {
+            let mut to = PeerSet::EMPTY;
+            to.insert(peer);
+            self.send_signal(Signal::LongAnswer, to);
         }
-        true
+    }
+
+    pub(in crate::node) fn on_long_answer(&mut self, member: MemberId) {
+        self.long.gate.confirm(member);
+    }
+
+    pub(in crate::node) fn on_commit_request(&mut self, peer: usize) {
+        let until = self.raft.now().plus(self.raft.shortest_election().times(4));
+        let listeners = &mut self.long.signals.listeners;
+        match listeners.iter_mut().find(|listener| listener.peer == peer) {
+            Some(listener) => listener.until = until,
+            None => listeners.push(Listener { peer, announced: Index::ZERO, until }),
+        }
+        self.long.has_work = true;
     }
 
     /// Writes the next signal that is due.
@@ -92,10 +89,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         &mut self,
         buffer: &mut [u8],
     ) -> Option<(Destination<P::Address>, usize)> {
-        for (signal, due) in Signal::ALL.into_iter().zip(&mut self.long.signals.due) {
+        for (signal, due) in SIGNALS.into_iter().zip(&mut self.long.signals.due) {
             while let Some(peer) = due.first() {
                 due.remove(peer);
-                if let Some(length) = self.raft.write_signal(peer, signal, buffer) {
+                if let Some(length) = self.raft.seal_tagged(peer, &Message::Signal(signal), buffer)
+                {
                     let (id, address) = self.raft.peer_at(peer);
                     return Some((Destination::Peer(id, address), length));
                 }
@@ -116,3 +114,6 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         has_queued
     }
 }
+
+/// The signals between hosts.
+const SIGNALS: [Signal; 3] = [Signal::LongQuestion, Signal::LongAnswer, Signal::CommitRequest];

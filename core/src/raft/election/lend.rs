@@ -15,17 +15,16 @@
 //!
 //! Only entries of terms below the candidate's are lent. An entry of its own term was written by
 //! the node that won that term, and may name new voters, who have not voted in it and would elect a
-//! second leader. Both sides check this, because 0.1.0 build 2 checks it on neither.
+//! second leader. Both sides check this.
 
 use rand_core::Rng;
 
 use super::campaign::Campaign;
 use crate::log::Memory;
-use crate::message::{Ask, Lend};
+use crate::message::{Ask, Lend, Message};
 use crate::peer_set::PeerSet;
 use crate::raft::Raft;
 use crate::raft::link::PendingReply;
-use crate::raft::receive::Dropped;
 use crate::raft::replication::append::run_limit;
 use crate::raft::replication::path_mtu::SAFE_DATAGRAM;
 use crate::raft::role::Role;
@@ -34,26 +33,9 @@ use crate::status::count;
 use crate::types::{EntryId, Index, Term};
 use crate::wire::body::{self, Kind};
 use crate::wire::writer::Writer;
-use crate::wire::{self, DecodeError, Header};
+use crate::wire::{self, Header};
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Handles an `Ask` or a `Lend`.
-    #[cold]
-    pub(in crate::raft) fn step_lending(
-        &mut self,
-        peer: usize,
-        kind: Kind,
-        body: &[u8],
-    ) -> Result<(), Dropped> {
-        let malformed = Dropped::Undecodable(DecodeError::Body);
-        if kind == Kind::Ask {
-            self.on_ask(peer, body::read_ask(body).ok_or(malformed)?);
-        } else {
-            self.on_lend(peer, &body::read_lend(body).ok_or(malformed)?);
-        }
-        Ok(())
-    }
-
     /// Asks a voter that has refused us for entries, if this is a repeated campaign.
     pub(super) fn ask_for_entries(&mut self, peer: usize) {
         let at = self.log.last();
@@ -82,7 +64,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// A node does not lend if it hears a leader or knows a later term. Nor does it if the
     /// candidate's last entry shows that it lacks entries that we have compacted.
-    fn on_ask(&mut self, peer: usize, ask: Ask) {
+    pub(in crate::raft) fn on_ask(&mut self, peer: usize, ask: Ask) {
         let base = self.log.base();
         let has_them = ask.last.index >= base.index && ask.last.term >= base.term;
         if self.voter().would_lend(&ask) && (self.is_witness || has_them) {
@@ -92,7 +74,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    fn on_lend(&mut self, peer: usize, lend: &Lend<'_>) {
+    pub(in crate::raft) fn on_lend(&mut self, peer: usize, lend: &Lend<'_>) {
         let last = self.log.last();
         match &mut self.role {
             Role::PreCandidate(campaign) if lend.term == campaign.round.term => {
@@ -194,8 +176,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             Role::Blank(_) | Role::Follower(_) | Role::Leader(_) => return None,
         };
         let ask = Ask { term, last: self.log.last(), at };
-        self.links.get(peer).filter(|link| link.knows_tag)?;
-        self.seal_body(peer, Kind::Ask, buffer, |writer| body::write_ask(&ask, writer))
+        self.seal_tagged(peer, &Message::Ask(ask), buffer)
     }
 
     /// Writes the reply. Entries are lent only once we are in the candidate's term, because from

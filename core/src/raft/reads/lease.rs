@@ -3,8 +3,8 @@
 //! With each heartbeat the leader asks the voters to promise not to elect another node for three
 //! heartbeats. While a quorum's promises last, minus the clock drift, it answers reads immediately.
 //! A voter keeps its promise regardless of its own options, and across a restart. A voter that
-//! cannot promise does not reply and is not counted: its heartbeat is shorter than the leader's, or
-//! it runs 0.1.0 build 2.
+//! cannot promise, because its heartbeat is shorter than the leader's, does not reply and is not
+//! counted.
 //!
 //! A lease ends with the leadership, or when the first transfer starts, because voters never refuse
 //! a successor that was told to campaign, however late its requests arrive.
@@ -12,7 +12,7 @@
 use rand_core::Rng;
 
 use crate::log::Memory;
-use crate::message::Promise;
+use crate::message::{Message, Promise};
 use crate::options::{Lease, Timing};
 use crate::peer_set::PeerSet;
 use crate::raft::Raft;
@@ -20,7 +20,6 @@ use crate::raft::role::Role;
 use crate::seal::Seal;
 use crate::status::count;
 use crate::types::Ticks;
-use crate::wire::body::{self, Kind};
 
 /// The duration of a promise; zero if `millisecond` is zero.
 pub(crate) fn promise_microseconds(timing: &Timing, millisecond: Ticks) -> u64 {
@@ -101,11 +100,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     ) -> Option<usize> {
         let Role::Leader(leader) = &mut self.role else { return None };
         leader.promise_requests.remove(peer);
-        self.links.get(peer).filter(|link| link.knows_tag)?;
         let term = self.hard.term;
         let microseconds = self.promise_microseconds;
         let request = Promise { is_grant: false, term, asked_at: self.now, microseconds };
-        self.seal_body(peer, Kind::Promise, buffer, |writer| body::write_promise(&request, writer))
+        self.seal_tagged(peer, &Message::Promise(request), buffer)
     }
 
     /// Writes a follower's pending grant.
@@ -121,9 +119,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if self.reads.resend_at() == Ticks::NEVER {
             self.pending_sends.remove(peer);
         }
-        // A grant exists only in the tagged form.
-        self.links.get(peer).filter(|link| link.knows_tag)?;
-        self.seal_body(peer, Kind::Promise, buffer, |writer| body::write_promise(&grant, writer))
+        self.seal_tagged(peer, &Message::Promise(grant), buffer)
     }
 
     /// Handles a request or a grant. Neither raises the term; the accompanying heartbeat does.

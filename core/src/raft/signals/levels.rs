@@ -1,5 +1,4 @@
-//! Message 18, with which members exchange the command level that they support. Only state machines
-//! with several levels use it, and older versions drop it.
+//! What a leader needs from the protocol to learn which command level its members support.
 
 use rand_core::Rng;
 
@@ -10,21 +9,6 @@ use crate::raft::Raft;
 use crate::raft::role::Role;
 use crate::seal::Seal;
 use crate::types::{EntryId, MemberId, NodeId, Term, Ticks};
-use crate::wire::body::Kind;
-use crate::wire::{self, Header, Route};
-
-/// A request for the receiver's level, or the reply. Both carry the sender's level.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LevelMessage {
-    pub(crate) level: u8,
-    pub(crate) is_answer: bool,
-}
-
-/// Whether this may be a level message. Called for every datagram, so it checks only one byte.
-#[inline]
-pub(crate) fn is_level_message(datagram: &[u8]) -> bool {
-    datagram.get(1) == Some(&Kind::Level.code())
-}
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// The current term, if this node leads it, may propose, and has applied all entries of earlier
@@ -102,31 +86,5 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// The id and address of a peer.
     pub(crate) fn peer_at(&self, peer: usize) -> (NodeId, Address) {
         (self.id_of(peer), self.address_of(peer))
-    }
-
-    /// Decodes a level message in the tagged form.
-    pub(crate) fn read_level(&self, datagram: &[u8]) -> Option<(usize, MemberId, LevelMessage)> {
-        let (header, kind, rest) = Header::read(datagram).ok()?;
-        let Route::Tagged(tag) = header.route else { return None };
-        let peer = self.links.iter().position(|link| link.has_tag(tag))?;
-        let body = wire::open(datagram, rest, &self.seal).ok()?;
-        let (Kind::Level, [is_answer @ 0..=1, level]) = (kind, body) else { return None };
-        let message = LevelMessage { level: *level, is_answer: *is_answer == 1 };
-        Some((peer, self.links.get(peer)?.member(), message))
-    }
-
-    /// Writes a level message.
-    pub(crate) fn write_level(
-        &mut self,
-        peer: usize,
-        message: LevelMessage,
-        buffer: &mut [u8],
-    ) -> Option<usize> {
-        // A member that does not know our tag yet is asked later.
-        self.links.get(peer).filter(|link| link.knows_tag)?;
-        self.seal_body(peer, Kind::Level, buffer, |writer| {
-            writer.byte(u8::from(message.is_answer))?;
-            writer.byte(message.level)
-        })
     }
 }

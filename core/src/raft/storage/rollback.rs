@@ -10,13 +10,13 @@
 use rand_core::Rng;
 
 use crate::log::{EntryKind, Memory, Tag};
+use crate::message::Message;
 use crate::raft::Raft;
 use crate::raft::invariant::Violation;
 use crate::raft::link::PendingReply;
 use crate::raft::role::Role;
 use crate::seal::Seal;
 use crate::types::{Index, NodeId};
-use crate::wire::body::Kind;
 
 /// The index that a follower had acknowledged when it reported a shorter log, and the last datagram
 /// sent to it by then.
@@ -27,9 +27,9 @@ pub(crate) struct Suspicion {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// A member that keeps reporting a log shorter than it has acknowledged to this leader. Either
-    /// it ignores reminders, as 0.1.0 build 2 does, or they do not reach it. On a halted node, it
-    /// is the leader that has [contradicted](Self::contradicted_by) it.
+    /// A member that keeps reporting a log shorter than it has acknowledged to this leader, and
+    /// that reminders do not reach. On a halted node, it is the leader that has
+    /// [contradicted](Self::contradicted_by) it.
     #[must_use]
     pub fn rolled_back(&self) -> Option<NodeId> {
         self.contradicted_by().or(self.rolled_back.persistent(self.now, &self.options.timing))
@@ -116,8 +116,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         buffer: &mut [u8],
     ) -> Option<usize> {
         let index = self.acknowledged_by(peer);
-        self.links.get(peer).filter(|link| link.knows_tag && index > Index::ZERO)?;
-        self.seal_body(peer, Kind::Reminder, buffer, |writer| writer.varint(index.0))
+        if index == Index::ZERO {
+            return None;
+        }
+        self.seal_tagged(peer, &Message::Reminder(index), buffer)
     }
 
     /// Handles a peer's claim that this incarnation has stored the committed entry at this index.

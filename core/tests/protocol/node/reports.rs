@@ -101,16 +101,6 @@ fn a_machine_does_not_fit_small_members_by_default() {
 }
 
 #[test]
-fn the_older_name_of_step_reports_a_drop_too() {
-    let (mut cluster, leader) = Cluster::formed(true);
-    let node = cluster.node(leader);
-    let dropped = Err(Dropped::Undecodable(DecodeError::TooShort));
-    assert_eq!(node.receive(9, &[]), dropped);
-    let mut caller = Caller::<_, _, 64>::new(node, 1, Checksum, Random::new(1), Ticks(20)).unwrap();
-    assert_eq!(caller.receive(node, 9, &[]), dropped);
-}
-
-#[test]
 fn only_datagrams_between_members_that_know_each_other_are_tagged() {
     let sent = |cluster: &mut Cluster, place| {
         let mut buffer = [0; 1200];

@@ -552,6 +552,11 @@ fn the_bodies_are_postcard() {
                 check_payload(reply.answer);
                 compared -= 1;
             }
+            Message::Signal(_)
+            | Message::Ask(_)
+            | Message::Lend(_)
+            | Message::Promise(_)
+            | Message::Reminder(_) => panic!("there is no vector of {message:?}"),
             // The library's own types derive these.
             Message::Hello(_)
             | Message::HelloReply(_)

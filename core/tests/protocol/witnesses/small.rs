@@ -53,15 +53,6 @@ fn follower() -> Third {
 }
 
 #[test]
-fn receive_is_another_name_for_step() {
-    let mut witness = third(3, None, 1);
-    let route = Route::Full(introduction(&witness, member(ONE)));
-    assert_eq!(witness.receive(0, &encode(route, heartbeat(1, at(0, 0), 0))), Ok(Some(ONE)));
-    assert_eq!(witness.leader(), Some(ONE));
-    assert!(matches!(witness.receive(0, &[]), Err(Dropped::Undecodable(_))));
-}
-
-#[test]
 fn a_witness_is_spare_once_a_leader_has_not_needed_it_for_three_election_timeouts() {
     let beats_until_spare = |witness: &mut Third, term| {
         (1..100).find(|_| {

@@ -46,7 +46,7 @@ pub fn elects(datagram: &[u8]) -> bool {
 /// Describes a datagram. Returns `None` for status polls, which observers send all the time.
 pub fn words(datagram: &[u8]) -> Option<Description> {
     let Ok((_, message)) = decode(datagram, &FastChecksum) else {
-        let text = beside(datagram);
+        let text = format!("{} bytes that are not understood", datagram.len());
         return Some(Description { kind: Kind::Other, term: None, granted: None, text });
     };
     let (mut term, mut granted) = (common::term(&message), None);
@@ -71,16 +71,6 @@ const fn has_state(answer: &Answer<'_>) -> bool {
         answer,
         Answer::Status(_) | Answer::Peers { .. } | Answer::Admin(AdminAnswer::Members { .. })
     )
-}
-
-/// Describes the messages that only members decode.
-fn beside(datagram: &[u8]) -> String {
-    match datagram.get(1).map(|code| code & 0x3f) {
-        Some(18) => "tells which commands it knows".to_owned(),
-        Some(19) => "asks for entries that it lacks to be elected".to_owned(),
-        Some(20) => "lends entries to a candidate".to_owned(),
-        Some(_) | None => format!("{} bytes that are not understood", datagram.len()),
-    }
 }
 
 /// A hash that is equal in every process of this program.

@@ -32,13 +32,6 @@ impl Warning {
         names
     };
 
-    /// The kinds of the first release.
-    #[deprecated(note = "kinds() has all of them")]
-    pub const KINDS: [&str; 7] = {
-        let [a, b, c, d, e, f, g, ..] = Self::ALL;
-        [a, b, c, d, e, f, g]
-    };
-
     /// All kinds that a status can produce.
     #[must_use]
     pub const fn kinds() -> &'static [&'static str] {

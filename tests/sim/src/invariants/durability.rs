@@ -81,6 +81,12 @@ impl Chronicle {
             }
             Message::ReadRequest(request) => sent.has_term(request.term),
             Message::ReadReply(reply) => sent.has_term(reply.term),
+            // They claim nothing about the sender's storage.
+            Message::Signal(_)
+            | Message::Ask(_)
+            | Message::Lend(_)
+            | Message::Promise(_)
+            | Message::Reminder(_) => Ok(()),
         }
     }
 

@@ -63,7 +63,9 @@ impl Sent<'_> {
             Message::Hello(_) | Message::HelloReply(_) | Message::BootReply(_) => false,
             Message::PreVoteReply(_) | Message::VoteReply(_) | Message::AppendReply(_) => false,
             Message::ChunkReply(_) | Message::ReadRequest(_) | Message::ReadReply(_) => false,
-            Message::Reply(_) => false,
+            Message::Ask(_) | Message::Signal(_) => true,
+            Message::Promise(promise) => !promise.is_grant,
+            Message::Lend(_) | Message::Reminder(_) | Message::Reply(_) => false,
         };
         ensure(1, !is_leading, || {
             format!("{} is a witness, and says {:?}", self.view.member.id, self.message)

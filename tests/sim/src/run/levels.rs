@@ -12,21 +12,6 @@ use crate::invariants::{Verdict, ensure};
 use crate::machine::{Note, RENEWAL};
 use crate::queue::Micros;
 
-/// The datagram kinds for announcing levels, and for lending entries, promises and reminders.
-/// `decode` does not return these, and older programs drop them.
-const LEVEL: u8 = 18;
-const LENDING: [u8; 4] = [19, 20, 21, 22];
-
-/// Whether a datagram announces a level.
-pub(super) fn is_level_message(datagram: &[u8]) -> bool {
-    datagram.get(1) == Some(&LEVEL)
-}
-
-/// Whether it is about lent entries.
-pub(super) fn is_lending(datagram: &[u8]) -> bool {
-    datagram.get(1).is_some_and(|kind| LENDING.contains(kind))
-}
-
 /// The fastest tolerated clock rate, in 6400ths.
 const QUICKEST: u64 = 6464;
 
@@ -130,8 +115,19 @@ impl Run {
     /// Whether a node's program is too old to understand this datagram.
     pub(super) fn is_beyond(&self, node: usize, datagram: &[u8]) -> bool {
         let is_mute = self.plan.levels.as_ref().is_some_and(|levels| levels.is_mute);
-        let is_later = is_level_message(datagram) || is_lending(datagram);
-        is_mute && self.hosts[node].known == 1 && is_later
+        let is_later = |message| {
+            matches!(
+                message,
+                Message::Signal(_)
+                    | Message::Ask(_)
+                    | Message::Lend(_)
+                    | Message::Promise(_)
+                    | Message::Reminder(_)
+            )
+        };
+        is_mute
+            && self.hosts[node].known == 1
+            && decode(datagram, &Checksum).is_ok_and(|(_, it)| is_later(it))
     }
 
     /// Whether a node's program is too old to join the cluster at its current level.

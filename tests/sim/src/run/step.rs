@@ -7,7 +7,6 @@ use coracle::{
     Seal, Term, Ticks, Violation as Broken,
 };
 
-use super::levels::{is_lending, is_level_message};
 use super::{Event, Run};
 use crate::describe::describe;
 use crate::disk::{DiskError, News, Shared};
@@ -353,18 +352,14 @@ impl Run {
 
     /// Checks invariant 15, and the datagram's claims against the durable state.
     fn check_sent(&mut self, node: usize, to: Address, datagram: &[u8]) -> Verdict {
-        if is_level_message(datagram) {
-            self.say_level(node);
-            return Ok(());
-        }
-        if is_lending(datagram) {
-            return Ok(());
-        }
         let decoded = decode(datagram, &Checksum);
         let (header, message) = decoded.map_err(|error| Violation {
             invariant: 15,
             seen: format!("n{node} sends {datagram:02x?}, which is refused as {error:?}"),
         })?;
+        if matches!(message, Message::Signal(_)) {
+            self.say_level(node);
+        }
         // The checksum was already verified, so omit it here.
         let length = encode(&header, &message, &Unsealed, &mut self.again);
         let again = length.and_then(|length| self.again.get(..length));

@@ -53,6 +53,11 @@ fn message_label(kind: &str, message: &Message<'_>) -> String {
         | Message::ReadRequest(_)
         | Message::ChunkReply(_)
         | Message::TimeoutNow(_)
+        | Message::Signal(_)
+        | Message::Ask(_)
+        | Message::Lend(_)
+        | Message::Promise(_)
+        | Message::Reminder(_)
         | Message::Request(_) => kind.to_owned(),
     }
 }

@@ -175,9 +175,6 @@ impl World {
 
     /// Checks a datagram's claims against the durable state.
     fn check_sent(&mut self, place: usize, to: Address, datagram: &[u8]) -> Done {
-        if text::other_kind(datagram).is_some() {
-            return Ok(());
-        }
         let (header, message) = decode(datagram, &Checksum).map_err(|error| Violation {
             invariant: 15,
             seen: format!("{} sends {} bytes that are {error:?}", place + 1, datagram.len()),

@@ -101,24 +101,9 @@ pub fn node(id: Option<NodeId>) -> String {
 
 /// The kind of a datagram, and its description.
 pub fn datagram(bytes: &[u8]) -> (&'static str, String) {
-    if let Some(kind) = other_kind(bytes) {
-        return (kind, String::new());
-    }
     match decode(bytes, &Checksum) {
         Ok((_, message)) => message_text(&message),
         Err(error) => ("damaged", format!("{} bytes, {error:?}", bytes.len())),
-    }
-}
-
-/// The kinds of datagrams that `decode` does not return.
-pub fn other_kind(bytes: &[u8]) -> Option<&'static str> {
-    match bytes.get(1)? {
-        18 => Some("level"),
-        19 => Some("ask"),
-        20 => Some("lend"),
-        21 => Some("promise"),
-        22 => Some("reminder"),
-        _ => None,
     }
 }
 
@@ -175,6 +160,11 @@ fn message_text(message: &Message<'_>) -> (&'static str, String) {
             ("chunk-reply", format!("term {} for {}: {:?}", reply.term, reply.last, reply.outcome))
         }
         Message::TimeoutNow(order) => ("timeout-now", format!("term {}", order.term)),
+        Message::Signal(_) => ("level", String::new()),
+        Message::Ask(_) => ("ask", String::new()),
+        Message::Lend(_) => ("lend", String::new()),
+        Message::Promise(_) => ("promise", String::new()),
+        Message::Reminder(_) => ("reminder", String::new()),
         Message::Request(request) => ("request", want_text(&request.want)),
         Message::Reply(reply) => ("answer", answer_text(&reply.answer)),
     }
