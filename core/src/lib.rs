@@ -355,7 +355,7 @@ pub mod internal {
     pub use crate::configuration::encode_configuration;
     pub use crate::encode::encoded_length;
     #[cfg(feature = "alloc")]
-    pub use crate::machine::{Restorer, SnapshotKind};
+    pub use crate::machine::offload::{Offload, Restorer, SnapshotKind};
     pub use crate::node::CommandContent;
     pub use crate::raft::Membership;
     #[cfg(feature = "alloc")]
@@ -409,8 +409,8 @@ pub mod membership {
 pub mod monitoring {
     pub use crate::raft::{NarrowPath, Situation};
     pub use crate::status::{
-        Condition, Counters, Crowding, Gauge, Health, Limits, PeerPage, PeerStatus, ProgressStatus,
-        RoleName, SpareKeys, StaleCredentials, Status, Upgrade, Witnessing,
+        Condition, Counters, Crowding, Gauge, Limits, PeerPage, PeerStatus, ProgressStatus,
+        RoleName, SpareKeys, StaleCredentials, Status, Upgrade,
     };
     pub use crate::version::Version;
 }

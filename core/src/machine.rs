@@ -1,12 +1,15 @@
 //! The state machine interface, and the byte streams of its snapshots.
 
+#[cfg(feature = "alloc")]
+pub(crate) mod offload;
+
 use core::any::Any;
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::era::{Era, Moment, Time};
 #[cfg(feature = "alloc")]
-use crate::types::{EntryId, Incarnation, Index, Ticks};
+use offload::{InPlace, Offload};
 
 /// A deterministic state machine (section 2). The same commands in the same order must give the
 /// same state, responses and snapshot bytes on every node and platform.
@@ -59,117 +62,6 @@ pub trait StateMachine {
     /// the initial one.
     fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot>;
 
-    /// Like [`restore`](Self::restore), but empties the state and returns the reading of its
-    /// `bytes`, for another thread. The node then neither applies to the machine, nor queries or
-    /// saves it, until it has called [`finish_restore`](Self::finish_restore). With `None` it calls
-    /// `restore`.
-    #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-store.
-    fn begin_restore(&mut self, _bytes: u64) -> Option<Restorer> {
-        None
-    }
-
-    /// Takes the state that the [`Restorer`] has read.
-    #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-store.
-    fn finish_restore(&mut self) {}
-
-    // The hidden methods below are for a machine whose commands another thread executes. It must
-    // have only level 1. `node/rehearsal.rs` explains them.
-
-    /// Whether the node must pass each command to [`rehearse`](Self::rehearse) before it applies it.
-    #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
-    fn runs_ahead(&self) -> bool {
-        false
-    }
-
-    /// Whether it has room for another rehearsed command.
-    #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
-    fn can_rehearse(&self) -> bool {
-        false
-    }
-
-    /// Takes a committed command that will be applied after those that it has taken before.
-    #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
-    fn rehearse(&mut self, _entry: EntryId, _command: Self::Command<'_>) {}
-
-    /// The first rehearsed command that has no response yet.
-    #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
-    fn first_unexecuted(&self) -> Option<Index> {
-        None
-    }
-
-    /// The last command that its other thread may be executing.
-    #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
-    fn last_executing(&self) -> Option<Index> {
-        None
-    }
-
-    /// Executes the rehearsed commands on this thread, for the member with this incarnation.
-    #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
-    fn execute_now(&mut self, _owner: Incarnation) {}
-
-    /// Makes the executed commands durable on this thread, and returns whether it has succeeded.
-    #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
-    fn sync_now(&mut self, _owner: Incarnation) -> bool {
-        true
-    }
-
-    /// Whether its other thread has the state, or has changed it beyond the applied entries.
-    #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
-    fn is_away(&self) -> bool {
-        false
-    }
-
-    /// How long its other thread has made no progress, if that is unusually long.
-    #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
-    fn stalled_for(&self) -> Option<Ticks> {
-        None
-    }
-
-    /// What [`snapshot`](Self::snapshot) will write next. With `None`, the node asks again later.
-    #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
-    fn prepare_snapshot(&mut self, _is_for_follower: bool) -> Option<SnapshotKind> {
-        Some(SnapshotKind::Complete)
-    }
-
-    /// Takes the last index of a snapshot that is stored now, or `None` if it was refused.
-    #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
-    fn on_snapshot(&mut self, _stored: Option<Index>) {}
-
-    /// Like [`restore`](Self::restore) for a leader's snapshot, but leaves the rest of the source
-    /// until that snapshot is stored. With `None` the node restores it as usual.
-    #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
-    fn begin_import<K: Source>(&mut self, _source: &mut K) -> Option<Result<(), BadSnapshot>> {
-        None
-    }
-
-    /// Whether [`begin_import`](Self::begin_import) takes over every snapshot of a leader.
-    #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
-    fn imports_snapshots(&self) -> bool {
-        false
-    }
-
-    /// Whether such an import has not ended yet.
-    #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
-    fn is_importing(&self) -> bool {
-        false
-    }
-
     // The remaining methods are for machines with levels or timers. The defaults cost nothing.
 
     /// The machine's [`Era`], in which the node tracks time and level.
@@ -220,7 +112,7 @@ pub trait StateMachine {
     }
 
     /// The most that this machine can hold, if a command beyond that would stop its node. The node
-    /// reports it in its [status](crate::Health::fixed_memory).
+    /// reports it in its [status](crate::Status::fixed_memory).
     fn fixed_memory(&self) -> Option<FixedMemory> {
         None
     }
@@ -272,22 +164,20 @@ pub trait StateMachine {
     fn errand(&mut self, _now: Time) -> Option<Self::Command<'_>> {
         None
     }
-}
 
-/// What a snapshot holds of a state machine.
-#[cfg(feature = "alloc")]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SnapshotKind {
-    /// The whole state.
-    Complete,
-    /// Only a reference to a state that this member stores elsewhere. It is never sent.
-    Checkpoint,
-}
+    /// How coracle's own state machines move work to other threads. Keep the default.
+    #[cfg(feature = "alloc")]
+    fn offload(&self) -> &impl Offload<Self> {
+        &InPlace
+    }
 
-/// Reads a state machine's part of a snapshot, on any thread.
-#[cfg(feature = "alloc")]
-pub type Restorer =
-    alloc::boxed::Box<dyn FnOnce(&mut dyn Source) -> Result<(), BadSnapshot> + Send>;
+    /// Mutable access to the same. Keep the default.
+    #[cfg(feature = "alloc")]
+    fn offload_mut(&mut self) -> &mut impl Offload<Self> {
+        // It has no size, so nothing is allocated.
+        alloc::boxed::Box::leak(alloc::boxed::Box::new(InPlace))
+    }
+}
 
 /// The capacity of a state machine that lives in fixed arrays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

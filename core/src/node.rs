@@ -42,6 +42,8 @@ use rand_core::Rng;
 
 use crate::destination::Destination;
 use crate::log::Memory;
+#[cfg(feature = "alloc")]
+use crate::machine::offload::Offload;
 use crate::machine::{SmallMembers, StateMachine};
 use crate::message::Signal;
 use crate::raft::{
@@ -51,10 +53,9 @@ use crate::raft::{
 use crate::seal::Seal;
 #[cfg(feature = "alloc")]
 use crate::status::Outsiders;
-use crate::status::{Gauge, Health, RoleName, SpareKeys, StaleCredentials, Status};
+use crate::status::{Gauge, RoleName, SpareKeys, StaleCredentials, Status};
 use crate::storage::{Persisted, Receipt, Storage, Upcoming};
 use crate::types::{EntryId, Epoch, MemberId, NodeId, Ticks};
-use crate::version::Version;
 use pending::PendingTable;
 use sessions::Sessions;
 use survivor::Founder;
@@ -397,7 +398,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.raft.durable(receipt);
         #[cfg(feature = "alloc")]
         if was_restoring && !self.raft.is_restoring() {
-            self.machine.finish_restore();
+            self.machine.offload_mut().finish_restore();
         }
     }
 
@@ -686,39 +687,30 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let mut status = self.raft.status();
         status.limits.sessions = Gauge::new(self.sessions.len(), self.sessions.max_len());
         status.limits.pending = Gauge::new(self.pending.len(), self.pending.max_len());
-        status.health = Some(Health {
-            is_durable: self.storage.is_durable(),
-            is_full: self.raft.is_storage_full() && self.storage.is_out_of_space()
-                || self.raft.lacks_snapshot()
-                || self.storage.refuses_snapshot(),
-            unwritten_for: self.storage.unwritten_for(),
-            leaderless_for: self.raft.leaderless_for(),
-            full_for: self.storage.full_for(),
-            key: self.key,
-            stale: self.stale,
-            other_cluster: self.raft.other_cluster(),
-            rolled_back: self.raft.rolled_back(),
-            date: self.date.map(NonZeroU64::get),
-            #[cfg(feature = "alloc")]
-            diverged_from: self.diverged_from,
-            #[cfg(feature = "alloc")]
-            has_bad_snapshot: self.has_bad_snapshot,
-            version: Version::CURRENT,
-            fixed_memory: self.machine.fixed_memory(),
-            spare_keys: self.spare_keys,
-            #[cfg(feature = "alloc")]
-            outsiders: self.outsiders,
-            #[cfg(feature = "alloc")]
-            never_leads: self.raft.never_leads(),
-            #[cfg(feature = "alloc")]
-            apply_stalled_for: self.machine.stalled_for(),
-        });
+        status.is_durable = self.storage.is_durable();
+        status.is_full = self.raft.is_storage_full() && self.storage.is_out_of_space()
+            || self.raft.lacks_snapshot()
+            || self.storage.refuses_snapshot();
+        status.full_for = self.storage.full_for();
+        status.unwritten_for = self.storage.unwritten_for();
+        status.upgrade = self.upgrade();
+        status.fixed_memory = self.machine.fixed_memory();
+        status.key = self.key;
+        status.spare_keys = self.spare_keys;
+        status.stale = self.stale;
+        status.date = self.date.map(NonZeroU64::get);
         #[cfg(feature = "alloc")]
-        if self.machine.is_importing() {
+        {
+            status.diverged_from = self.diverged_from;
+            status.has_bad_snapshot = self.has_bad_snapshot;
+            status.apply_stalled_for = self.machine.offload().stalled_for();
+            status.outsiders = self.outsiders;
+        }
+        #[cfg(feature = "alloc")]
+        if self.machine.offload().is_importing() {
             // Its state is that of no entry yet.
             status.applied = crate::types::Index::ZERO;
         }
-        status.upgrade = self.upgrade();
         status
     }
 

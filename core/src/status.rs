@@ -4,14 +4,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::configuration::MAX_MEMBERS;
 use crate::encode::derived;
+use crate::machine::FixedMemory;
 use crate::types::{EntryId, Epoch, Index, MemberId, NodeId, Term, Ticks};
 use crate::version::Version;
 
 /// The role of a node (section 5.1, and thesis 9.6 for pre-candidates).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum RoleName {
     /// It has joined no epoch.
+    #[default]
     Blank,
     /// It follows a leader, or waits for one.
     Follower,
@@ -36,10 +38,11 @@ impl core::fmt::Display for RoleName {
 }
 
 /// Whether a node is joining its cluster, ready, or unable to continue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Condition {
     /// The node holds no data. It is waiting for all other nodes, or for a leader to add it.
+    #[default]
     Blank,
     /// The node is in an epoch, but its role is not committed yet, or a membership change is in
     /// progress, or it has not reached its leader since it started, or it is receiving a snapshot.
@@ -69,7 +72,10 @@ impl core::fmt::Display for Condition {
 }
 
 /// The status of a node at one moment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+///
+/// A bare [`Raft`](crate::Raft) knows nothing of a storage, a host or a state machine, and leaves
+/// their fields at the default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Status {
     /// The node, and its incarnation.
@@ -108,20 +114,63 @@ pub struct Status {
     pub answered: u8,
     /// Its counters.
     pub counters: Counters,
-    /// The state of its storage, and how long it has had no leader. `None` from an older version,
-    /// or from a bare [`Raft`](crate::Raft).
-    #[serde(skip)]
-    pub health: Option<Health>,
-    /// The cluster's command level. `None` from an older version, or if the state machine has only
-    /// one level.
-    #[serde(skip)]
+    /// The version of coracle that it runs.
+    pub version: Version,
+    /// How long it has been without a leader.
+    pub leaderless_for: Ticks,
+    /// See [`Raft::other_cluster`](crate::Raft::other_cluster).
+    pub other_cluster: Option<NodeId>,
+    /// See [`Raft::rolled_back`](crate::Raft::rolled_back).
+    pub rolled_back: Option<NodeId>,
+    /// The nodes that it had no capacity for as leader.
+    pub crowding: Crowding,
+    /// See [`Raft::never_lead`](crate::Raft::never_lead).
+    #[cfg(feature = "alloc")]
+    pub never_leads: bool,
+
+    /// Whether it is a witness; see [`Raft::be_witness`](crate::Raft::be_witness).
+    pub is_witness: bool,
+    /// The number of servers that would hold a new command. Known only to a leader, in a cluster
+    /// with a witness.
+    pub copies: Option<u8>,
+    /// As leader, it refuses commands while fewer servers than this would hold them.
+    pub least_copies: u8,
+
+    /// Whether it has durable storage. Without it, a restart makes it a new member.
+    pub is_durable: bool,
+    /// Whether its storage has no space for a command of the maximum size.
+    pub is_full: bool,
+    /// How long its storage has been full; zero if it is not.
+    pub full_for: Ticks,
+    /// The age of the oldest unconfirmed write, in the node's ticks.
+    pub unwritten_for: Ticks,
+
+    /// The cluster's command level. `None` if the state machine has only one level.
     pub upgrade: Option<Upgrade>,
-    /// Its view of witnesses. `None` from an older version, which cannot share a cluster with one.
-    #[serde(skip)]
-    pub witness: Option<Witnessing>,
-    /// The nodes that a leader had no capacity for. `None` from an older version.
-    #[serde(skip)]
-    pub crowding: Option<Crowding>,
+    /// See [`StateMachine::fixed_memory`](crate::StateMachine::fixed_memory).
+    pub fixed_memory: Option<FixedMemory>,
+    /// A member whose state differed from this node's at the same index.
+    #[cfg(feature = "alloc")]
+    pub diverged_from: Option<NodeId>,
+    /// Whether its last snapshot was discarded because it could not be restored.
+    #[cfg(feature = "alloc")]
+    pub has_bad_snapshot: bool,
+    /// How long the thread that executes its commands has made no progress, if that is unusually
+    /// long. This is not on the wire, so only the member's own program sees it.
+    #[cfg(feature = "alloc")]
+    pub apply_stalled_for: Option<Ticks>,
+
+    /// The name of the key that seals its datagrams; zero without a key.
+    pub key: u8,
+    /// The keys that it accepts beside `key`, if it reports them.
+    pub spare_keys: Option<SpareKeys>,
+    /// Which of its credentials are out of date.
+    pub stale: StaleCredentials,
+    /// Its wall clock, in seconds since 1970, if it has one. The protocol never uses it.
+    pub date: Option<u64>,
+    /// Those whom its host has turned away.
+    #[cfg(feature = "alloc")]
+    pub outsiders: Outsiders,
 }
 
 /// Nodes that came back without their data, and that a leader could not add because its member
@@ -134,20 +183,6 @@ pub struct Crowding {
     pub times: u32,
     /// The last node refused, if this node leads and the members have not changed since.
     pub last: Option<MemberId>,
-}
-
-/// A node's view of witnesses; see [`Raft::be_witness`](crate::Raft::be_witness).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "defmt", derive(defmt::Format))]
-#[non_exhaustive]
-pub struct Witnessing {
-    /// Whether this node is a witness.
-    pub is_witness: bool,
-    /// The number of servers that would hold a new command. Known only to a leader, in a cluster
-    /// with a witness.
-    pub copies: Option<u8>,
-    /// As leader, the node refuses commands while fewer servers than this would hold them.
-    pub least_copies: u8,
 }
 
 /// The progress of an upgrade; see [`StateMachine::level_of`](crate::StateMachine::level_of).
@@ -165,74 +200,6 @@ pub struct Upgrade {
     /// The milliseconds that this process has spent in its epoch, by its own clock. The epoch is at
     /// least that old.
     pub epoch_milliseconds: u64,
-}
-
-/// Problems that stop a node from serving, or soon may.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "defmt", derive(defmt::Format))]
-#[non_exhaustive]
-pub struct Health {
-    /// Whether the node has durable storage. Without it, a restart makes it a new member.
-    pub is_durable: bool,
-    /// Whether its storage has no space for a command of the maximum size.
-    pub is_full: bool,
-    /// The age of the oldest unconfirmed write, in the node's ticks.
-    pub unwritten_for: Ticks,
-    /// How long the node has been without a leader.
-    pub leaderless_for: Ticks,
-    /// How long its storage has been full; zero if it is not.
-    pub full_for: Ticks,
-    /// The name of the key that seals its datagrams; zero without a key.
-    pub key: u8,
-    /// Which of its credentials are out of date. On the wire this follows [`Crowding`].
-    #[serde(skip)]
-    pub stale: StaleCredentials,
-    /// Its wall clock, in seconds since 1970, if it has one. The protocol never uses it. On the
-    /// wire this follows `stale`.
-    #[serde(skip)]
-    pub date: Option<u64>,
-    /// See [`Raft::other_cluster`](crate::Raft::other_cluster). On the wire this follows `date`.
-    #[serde(skip)]
-    pub other_cluster: Option<NodeId>,
-    /// See [`Raft::rolled_back`](crate::Raft::rolled_back). On the wire this follows
-    /// `other_cluster`.
-    #[serde(skip)]
-    pub rolled_back: Option<NodeId>,
-    /// A member whose state differed from this node's at the same index. On the wire this follows
-    /// [`StaleCredentials::certificate_expires`].
-    #[cfg(feature = "alloc")]
-    #[serde(skip)]
-    pub diverged_from: Option<NodeId>,
-    /// Whether its last snapshot was discarded because it could not be restored. On the wire this
-    /// follows `diverged_from`.
-    #[cfg(feature = "alloc")]
-    #[serde(skip)]
-    pub has_bad_snapshot: bool,
-    /// Its version. On the wire this follows `has_bad_snapshot`.
-    #[serde(skip)]
-    pub(crate) version: Version,
-    /// See [`StateMachine::fixed_memory`](crate::StateMachine::fixed_memory). On the wire this
-    /// follows the version.
-    #[serde(skip)]
-    pub fixed_memory: Option<crate::FixedMemory>,
-    /// The keys that it accepts beside `key`, if it reports them. On the wire this follows
-    /// `fixed_memory`.
-    #[serde(skip)]
-    pub spare_keys: Option<SpareKeys>,
-    /// On the wire this follows `spare_keys`.
-    #[cfg(feature = "alloc")]
-    #[serde(skip)]
-    #[doc(hidden)] // For coracle-server.
-    pub outsiders: Outsiders,
-    /// See [`Raft::never_lead`](crate::Raft::never_lead). On the wire this follows `outsiders`.
-    #[cfg(feature = "alloc")]
-    #[serde(skip)]
-    pub never_leads: bool,
-    /// How long the thread that executes its commands has made no progress, if that is unusually
-    /// long. This is not on the wire, so only the member's own program sees it.
-    #[cfg(feature = "alloc")]
-    #[serde(skip)]
-    pub apply_stalled_for: Option<Ticks>,
 }
 
 /// The keys that a node accepts, but does not seal with. It has some only during a rotation.
@@ -259,7 +226,7 @@ pub struct Outsiders {
     pub refused_certificates: Option<RefusedCertificates>,
     /// A member from whose address datagrams with another key arrive. That is not authenticated.
     pub other_key: Option<NodeId>,
-    /// The address of the node in [`Health::other_cluster`], if that sends to this one.
+    /// The address of the node in [`Status::other_cluster`], if that sends to this one.
     pub other_cluster: Option<crate::Address>,
     /// The last address that has sent as a member with another key. That is not authenticated
     /// either.
@@ -286,7 +253,7 @@ pub struct RefusedCertificates {
 }
 
 /// Credentials whose file has changed but cannot be loaded, so the node still uses the old ones.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub struct StaleCredentials {
@@ -296,83 +263,16 @@ pub struct StaleCredentials {
     pub tokens: bool,
     /// The TLS certificate of its HTTP API.
     pub certificate: bool,
-    /// When the certificate in use expires, in seconds since 1970. On the wire this follows
-    /// [`Health::rolled_back`].
+    /// When the certificate in use expires, in seconds since 1970.
     #[cfg(feature = "alloc")]
-    #[serde(skip)]
     pub certificate_expires: Option<u64>,
 }
 
 impl Status {
-    /// The version of coracle that the node runs.
-    #[must_use]
-    pub const fn version(&self) -> Version {
-        match (&self.health, &self.witness) {
-            (Some(health), _) => health.version,
-            // The status of a bare `Raft`, which was never encoded.
-            (None, Some(_)) => Version::CURRENT,
-            (None, None) => Version::unnumbered(1),
-        }
-    }
-
     /// See [`Raft::contradicted_by`](crate::Raft::contradicted_by).
     #[must_use]
     pub fn contradicted_by(&self) -> Option<NodeId> {
-        self.health?.rolled_back.filter(|_| self.condition == Condition::Halted)
-    }
-
-    /// Decodes the bytes of an [`Answer::Status`](crate::message::Answer::Status).
-    ///
-    /// Returns `None` unless they are the canonical encoding of a status. Later versions may append
-    /// fields after the node's [`Health`].
-    #[must_use]
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let (_, more) = postcard::take_from_bytes::<Self>(bytes).ok()?;
-        let status: Self = derived(bytes.get(..bytes.len().checked_sub(more.len())?)?)?;
-        if more.is_empty() {
-            return Some(status);
-        }
-        let (mut health, more) = postcard::take_from_bytes::<Health>(more).ok()?;
-        // A node whose state machine has only one level sends zero for `known`.
-        let (upgrade, more) = next::<Upgrade>(more);
-        let upgrade = upgrade.filter(|upgrade| upgrade.known > 0);
-        let (witness, more) = next(more);
-        let (crowding, more) = next(more);
-        let (host, more) = next(more);
-        let (alarms, more) = next(more);
-        let (_expires, more) = next::<u64>(more);
-        let (_machine, more) = next::<(Option<NodeId>, bool)>(more);
-        // Only a small witness has no member table.
-        let is_small_witness = status.limits.members.bound == 0;
-        let (version, more) = next(more);
-        let (memory, more) = next(more);
-        let (spare_keys, _more) = next(more);
-        (health.fixed_memory, health.spare_keys) = (memory.flatten(), spare_keys);
-        health.version = match version {
-            Some(numbers) => Version::new(numbers),
-            None if alarms.is_some() => Version::unnumbered(3),
-            None if is_small_witness => Version::unnumbered(0),
-            None => Version::unnumbered(2),
-        };
-        (health.other_cluster, health.rolled_back) = alarms.unwrap_or_default();
-        (health.stale, health.date) = host.unwrap_or_default();
-        #[cfg(feature = "alloc")]
-        {
-            health.stale.certificate_expires = _expires.filter(|seconds| *seconds > 0);
-            (health.diverged_from, health.has_bad_snapshot) = _machine.unwrap_or_default();
-            let (outsiders, more) = next(_more);
-            health.outsiders = outsiders.unwrap_or_default();
-            health.never_leads = next(more).0.unwrap_or_default();
-        }
-        Some(Self { health: Some(health), upgrade, witness, crowding, ..status })
-    }
-}
-
-/// Decodes the next optional field, and returns it with the remaining bytes.
-fn next<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> (Option<T>, &'b [u8]) {
-    match postcard::take_from_bytes(bytes) {
-        Ok((value, behind)) => (Some(value), behind),
-        Err(_) => (None, &[]),
+        self.rolled_back.filter(|_| self.condition == Condition::Halted)
     }
 }
 

@@ -93,7 +93,6 @@ pub trait Storage {
     ///
     /// The number of `turn` changes whenever the node can afford to block for one more step. A
     /// storage that is not ready for a write must not be ready to save or install a snapshot.
-    #[doc(hidden)] // For coracle-flash and coracle-c.
     fn is_ready_for(&mut self, _upcoming: Upcoming<'_>, _turn: u64) -> bool {
         true
     }
@@ -103,13 +102,11 @@ pub trait Storage {
     ///
     /// # Errors
     /// If the storage failed, which stops the node.
-    #[doc(hidden)] // For coracle-flash and coracle-c.
     fn prepare(&mut self, _turn: u64) -> Result<(), Self::Error> {
         Ok(())
     }
 
     /// Whether an operation waits for that work, or for the poll after its last step.
-    #[doc(hidden)] // For coracle-flash and coracle-c.
     fn is_preparing(&self) -> bool {
         false
     }
@@ -196,11 +193,10 @@ pub trait Storage {
     /// That install must fail if the restorer does. It and all writes behind it must be
     /// [submitted](Persisted::Submitted), since only a receipt ends the restore.
     #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-disk.
     fn defer_restore(
         &mut self,
         _offset: u64,
-        _begin: &mut dyn FnMut() -> Option<crate::machine::Restorer>,
+        _begin: &mut dyn FnMut() -> Option<crate::machine::offload::Restorer>,
     ) -> bool {
         false
     }

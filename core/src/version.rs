@@ -3,16 +3,9 @@
 use core::fmt;
 
 /// The version of coracle that a node runs; see [`Status::version`](crate::Status::version).
-///
-/// Three releases carry the number 0.1.0. They are shown as its builds 1 to 3, after the highest
-/// command level of their store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
-pub struct Version {
-    numbers: [u8; 3],
-    /// Zero for later versions, and for a small witness, whose builds send the same status.
-    build: u8,
-}
+pub struct Version([u8; 3]);
 
 impl Version {
     /// The version of this library.
@@ -22,25 +15,22 @@ impl Version {
         number(env!("CARGO_PKG_VERSION_PATCH")),
     ]);
 
-    pub(crate) const fn new(numbers: [u8; 3]) -> Self {
-        Self { numbers, build: 0 }
-    }
+    /// The oldest version that may share a cluster with this one.
+    pub const OLDEST_SUPPORTED: Self = Self([0, 1, 3]);
 
-    /// A build of 0.1.0, which reports no version.
-    pub(crate) const fn unnumbered(build: u8) -> Self {
-        Self { numbers: [0, 1, 0], build }
+    /// The only version that does not report its number.
+    pub(crate) const UNREPORTED: Self = Self([0, 1, 0]);
+
+    /// The version with these major, minor and patch numbers.
+    #[must_use]
+    pub const fn new(numbers: [u8; 3]) -> Self {
+        Self(numbers)
     }
 
     /// The major, minor and patch numbers.
     #[must_use]
     pub const fn numbers(self) -> [u8; 3] {
-        self.numbers
-    }
-
-    /// Whether the version predates the safety fixes of 0.1.0 build 3.
-    #[must_use]
-    pub const fn lacks_safety_fixes(self) -> bool {
-        matches!(self.build, 1 | 2)
+        self.0
     }
 }
 
@@ -52,12 +42,8 @@ impl Default for Version {
 
 impl fmt::Display for Version {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [major, minor, patch] = self.numbers;
-        write!(f, "{major}.{minor}.{patch}")?;
-        if self.build > 0 {
-            write!(f, " build {}", self.build)?;
-        }
-        Ok(())
+        let [major, minor, patch] = self.0;
+        write!(f, "{major}.{minor}.{patch}")
     }
 }
 

@@ -6,6 +6,7 @@ mod hint;
 mod reader;
 mod reply;
 mod request;
+mod status;
 pub(crate) mod writer;
 
 pub(crate) use header::tags;

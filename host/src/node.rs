@@ -26,9 +26,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coracle::{Epoch, StateMachine, Timing};
+use coracle_disk::DiskError;
 #[cfg(feature = "http")]
 use coracle_http::Tap;
 use coracle_machines::store::{Query, Response};
+use coracle_server::Elsewhere;
 use coracle_server::address::{address_like, listen_address};
 use coracle_server::{End, Failure, Handle, Roster, Server, ThreadMachine, Traffic};
 use coracle_store::internal::StoreSettings as _;
@@ -389,16 +391,16 @@ fn bind_current(arguments: &NodeArguments, roster: &mut Roster) -> io::Result<Op
 
 /// Adds the way out for a machine whose file has a new address, or a new data directory.
 fn with_remedy(arguments: &NodeArguments, error: io::Error) -> io::Error {
-    let (Some(file), why) = (arguments.own_file(), error.to_string()) else { return error };
-    let remedy = if why.contains(" is a member at ") {
+    let (Some(file), Some(cause)) = (arguments.own_file(), error.get_ref()) else { return error };
+    let remedy = if cause.is::<Elsewhere>() {
         crate::setup::join_anew(file)
-    } else if why.contains(&platform::read_only_error().to_string()) {
+    } else if cause.downcast_ref().is_some_and(DiskError::is_read_only) {
         "If `data-dir` has changed, `coracle init --from-config` lets the unit write there"
             .to_owned()
     } else {
         return error;
     };
-    io::Error::new(error.kind(), format!("{why}. {remedy}"))
+    io::Error::new(error.kind(), format!("{error}. {remedy}"))
 }
 
 /// The node's socket; none for one under control whose address is in use, which says so itself.
@@ -527,8 +529,8 @@ fn ask(member: &Member, request: Request) -> Outcome {
 
 fn failed(failure: Failure) -> Outcome {
     match failure {
-        Failure::Refused(why) => Outcome::Refused(why),
-        Failure::Unknown(why) => Outcome::Unknown(why),
+        Failure::Refused(why) => Outcome::Refused(why.to_string()),
+        Failure::Unknown(why) => Outcome::Unknown(why.to_string()),
     }
 }
 

@@ -61,7 +61,7 @@ impl Status {
             last: status.last.index.0,
             log_used: status.log_bytes,
             log_bytes: status.log_capacity,
-            turned_away: status.crowding.map_or(0, |crowding| crowding.times),
+            turned_away: status.crowding.times,
             reserved: 0,
         }
     }

@@ -508,7 +508,7 @@ pub enum Query<K = crate::Key> {
     /// `Lease`. It renews nothing.
     TimeLeft(LeaseId),
     /// Reads the value that one change gave a key, even if its transaction changed the key again;
-    /// answered by `Piece`. Nodes before 0.1.1 refuse it.
+    /// answered by `Piece`.
     ReadChange {
         /// The key.
         key: K,
@@ -521,8 +521,8 @@ pub enum Query<K = crate::Key> {
         /// Whether a host answers with all the rest of the value.
         is_long: bool,
     },
-    /// The memory and the configured capacity of the node that is asked; answered by `Memory`. Nodes
-    /// before 0.1.1 refuse it, and microcontrollers answer `Lease(None)`.
+    /// The memory and the configured capacity of the node that is asked; answered by `Memory`. Microcontrollers
+    /// answer `Lease(None)`.
     Memory,
 }
 

@@ -174,7 +174,7 @@ fn wait(client: &mut Small) -> u64 {
 
 fn status_bytes() -> &'static [u8] {
     let mut bytes = vec![0; 256];
-    let length = postcard::to_slice(&status(), &mut bytes).unwrap().len();
+    let length = postcard::to_slice(&status().payload(true), &mut bytes).unwrap().len();
     bytes.truncate(length);
     bytes.leak()
 }
@@ -194,15 +194,9 @@ fn status() -> Status {
         durable: Index(9),
         log_bytes: 100,
         log_capacity: 4_096,
-        limits: crate::status::Limits::default(),
         members: 3,
         expected: 3,
-        answered: 0,
-        counters: crate::status::Counters::default(),
-        health: None,
-        upgrade: None,
-        witness: None,
-        crowding: None,
+        ..Status::default()
     }
 }
 
@@ -391,61 +385,4 @@ fn a_response_that_fits_nowhere_is_reported_and_the_command_is_spent() {
     answer(&mut client, &sent, applied(10, &[1; 200]));
     assert_eq!(finished(&mut client, &mut [0; 199]), Outcome::AnswerTooLong { bytes: 200 });
     assert!(client.is_idle());
-}
-
-#[test]
-fn a_status_is_understood_with_what_later_versions_say_and_without_it() {
-    let (plain, mut buffer) = (status_bytes(), [0; 300]);
-    assert_eq!(Status::decode(plain), Some(status()));
-    let version = crate::Version::unnumbered(0);
-    let health = crate::status::Health { is_full: true, version, ..Default::default() };
-    let longer = postcard::to_slice(&(status(), health, 7_u8), &mut buffer).unwrap();
-    let decoded = Status::decode(longer);
-    assert_eq!(
-        decoded,
-        Some(Status { health: Some(health), ..status() }),
-        "7 is of a later version"
-    );
-    assert_eq!(Status::decode(&plain[..plain.len() - 1]), None);
-}
-
-#[test]
-fn what_a_status_says_of_witnesses_is_understood_with_levels_and_without_them() {
-    let witness = crate::status::Witnessing { copies: Some(1), least_copies: 2, is_witness: false };
-    let version = crate::Version::unnumbered(0);
-    let health = crate::status::Health { version, ..Default::default() };
-    let none = crate::status::Upgrade::default();
-    for upgrade in [none, crate::status::Upgrade { level: 1, known: 2, ..none }] {
-        let mut buffer = [0; 300];
-        let crowding = crate::status::Crowding { times: 3, last: None };
-        let said = (status(), health, upgrade, witness, crowding, 7_u8);
-        let decoded = Status::decode(postcard::to_slice(&said, &mut buffer).unwrap());
-        let upgrade = (upgrade != none).then_some(upgrade);
-        let (health, witness, crowding) = (Some(health), Some(witness), Some(crowding));
-        let expected = Status { health, upgrade, witness, crowding, ..status() };
-        assert_eq!(decoded, Some(expected));
-    }
-}
-
-#[test]
-fn the_length_of_a_status_tells_the_builds_without_a_version_apart() {
-    use std::string::ToString;
-
-    let version = |status: &Status, more: &[u8]| {
-        let mut buffer = [0; 300];
-        let length = postcard::to_slice(status, &mut buffer).unwrap().len();
-        buffer[length..][..more.len()].copy_from_slice(more);
-        let version = Status::decode(&buffer[..length + more.len()]).unwrap().version();
-        (version.to_string(), version.lacks_safety_fixes())
-    };
-    let (mut server, mut small_witness) = (status(), status());
-    (server.limits.members.bound, small_witness.limits.members.bound) = (4, 0);
-    assert_eq!(version(&server, &[]), ("0.1.0 build 1".into(), true));
-    assert_eq!(version(&server, &[0; 15]), ("0.1.0 build 2".into(), true));
-    assert_eq!(version(&small_witness, &[0; 15]), ("0.1.0".into(), false));
-    for length in [21, 22, 24] {
-        assert_eq!(version(&server, &[0; 24][..length]), ("0.1.0 build 3".into(), false));
-    }
-    let later = [&[0; 24][..], &[1, 200, 3, 7]].concat();
-    assert_eq!(version(&server, &later), ("1.200.3".into(), false));
 }

@@ -1,8 +1,10 @@
 //! A node whose storage [keeps a long log](Storage::keeps_long_log).
 
 use super::{Node, Platform, apply};
-#[cfg(feature = "alloc")]
 use crate::machine::StateMachine;
+#[cfg(feature = "alloc")]
+#[cfg(feature = "alloc")]
+use crate::machine::offload::Offload;
 use crate::options::SetupError;
 use crate::raft::RecoverError;
 use crate::storage::Storage;
@@ -68,7 +70,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     #[inline]
     pub(super) fn prepare_next(&mut self, may_execute: bool) -> bool {
         #[cfg(feature = "alloc")]
-        if self.machine.runs_ahead() {
+        if self.machine.offload().runs_ahead() {
             if !may_execute {
                 return self.rehearse();
             }

@@ -78,7 +78,7 @@ pub(super) enum Work<P: Platform> {
     Opened(SessionId),
     Status {
         /// Whether to append the fields that later versions added.
-        with_health: bool,
+        with_details: bool,
     },
     /// A page of peers, after skipping this many.
     Peers(u8),

@@ -11,7 +11,8 @@ use alloc::boxed::Box;
 use super::sessions::Sessions;
 use super::{Node, Platform, apply, long};
 use crate::log::EntryKind;
-use crate::machine::{BadSnapshot, Full, Sink, SnapshotKind, Source, StateMachine};
+use crate::machine::offload::{Offload, SnapshotKind};
+use crate::machine::{BadSnapshot, Full, Sink, Source, StateMachine};
 use crate::types::{EntryId, Index, MemberId};
 
 /// How far the node has rehearsed.
@@ -39,8 +40,9 @@ impl<const SESSIONS: usize> Rehearsal<SESSIONS> {
     /// Whether the node can apply this entry without waiting.
     #[inline]
     pub(super) fn has_executed(&self, machine: &impl StateMachine, index: Index) -> bool {
-        !machine.runs_ahead()
-            || index <= self.upto && machine.first_unexecuted().is_none_or(|first| index < first)
+        !machine.offload().runs_ahead()
+            || index <= self.upto
+                && machine.offload().first_unexecuted().is_none_or(|first| index < first)
     }
 }
 
@@ -62,7 +64,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     #[doc(hidden)] // For coracle-server.
     #[inline]
     pub fn is_state_away(&self) -> bool {
-        self.raft.is_restoring() || self.machine.is_away() || self.machine.is_importing()
+        self.raft.is_restoring()
+            || self.machine.offload().is_away()
+            || self.machine.offload().is_importing()
     }
 
     /// The state machine, to pass it the results of its other thread.
@@ -74,7 +78,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Lets the node's condition tell whether the other thread imports a snapshot or hangs.
     #[doc(hidden)] // For coracle-server.
     pub fn note_machine_lag(&mut self) {
-        let is_behind = self.machine.is_importing() || self.machine.stalled_for().is_some();
+        let is_behind =
+            self.machine.offload().is_importing() || self.machine.offload().stalled_for().is_some();
         self.raft.set_machine_behind(is_behind);
     }
 
@@ -96,10 +101,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 
     /// Asks the state machine whether it can be saved now, and notes what it will write.
     pub(super) fn prepare_snapshot(&mut self) -> bool {
-        if !self.machine.runs_ahead() {
+        if !self.machine.offload().runs_ahead() {
             return true;
         }
-        let kind = self.machine.prepare_snapshot(self.raft.is_snapshot_needed_by_follower());
+        let kind =
+            self.machine.offload_mut().prepare_snapshot(self.raft.is_snapshot_needed_by_follower());
         self.rehearsal.is_saving_checkpoint = kind == Some(SnapshotKind::Checkpoint);
         kind.is_some()
     }
@@ -120,7 +126,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         if next <= self.raft.commit() && !self.rehearsal.has_executed(&self.machine, next) {
             self.rehearse_upto(self.raft.commit());
             if !self.rehearsal.has_executed(&self.machine, next) {
-                self.machine.execute_now(self.raft.member().incarnation);
+                self.machine.offload_mut().execute_now(self.raft.member().incarnation);
             }
         }
     }
@@ -134,7 +140,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
         // Bounded by the number of log slots.
         while rehearsal.upto < end
-            && machine.can_rehearse()
+            && machine.offload().can_rehearse()
             && let Some(sessions) = &mut rehearsal.sessions
             && let Some(entry) = raft.entry(rehearsal.upto.next())
         {
@@ -167,7 +173,7 @@ impl<F: StateMachine> StateMachine for StandIn<'_, F> {
         Self: 'a;
 
     fn apply(&mut self, command: F::Command<'_>) {
-        self.machine.rehearse(self.entry, command);
+        self.machine.offload_mut().rehearse(self.entry, command);
     }
 
     fn query(&self, (): &()) {}

@@ -1,6 +1,6 @@
 //! Replies to clients, which are never longer than their requests.
 
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
 use super::pending::{Pending, Requester, Work};
 use super::{Destination, Node, Platform};
@@ -9,7 +9,6 @@ use crate::encode::encoded_length;
 use crate::machine::StateMachine;
 use crate::message::{AdminAnswer, Answer, Refusal, Reply};
 use crate::seal::Seal;
-use crate::version::Version;
 use crate::wire::body::Kind;
 use crate::wire::{self, ClientRoute, HEADER_BYTES, Header, MAX_NUMBER, Route};
 
@@ -80,8 +79,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 let answer = self.machine.query(query);
                 return self.write_payload(requester, ANSWERED, &place, &answer, buffer);
             }
-            Work::Status { with_health } => {
-                return self.write_status(requester, *with_health, buffer);
+            Work::Status { with_details } => {
+                return self.write_status(requester, *with_details, buffer);
             }
             Work::Members => return self.write_members(requester, buffer),
             Work::Admin(answer) => Answer::Admin(*answer),
@@ -105,39 +104,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     fn write_status(
         &self,
         requester: &Requester<P::Address>,
-        with_health: bool,
+        with_details: bool,
         buffer: &mut [u8],
     ) -> Option<usize> {
         let status = self.status();
-        let health = Trailing(status.health.as_ref().filter(|_| with_health));
-        let upgrade = Trailing(with_health.then(|| status.upgrade.unwrap_or_default()));
-        let witness = Trailing(status.witness.filter(|_| with_health));
-        let crowding = Trailing(status.crowding.filter(|_| with_health));
-        let host = Trailing(health.0.map(|health| (health.stale, health.date)));
-        let alarms = Trailing(health.0.map(|health| (health.other_cluster, health.rolled_back)));
-        #[cfg(feature = "alloc")]
-        let servers = Trailing(health.0.map(|health| {
-            (
-                health.stale.certificate_expires.unwrap_or(0),
-                health.diverged_from,
-                health.has_bad_snapshot,
-            )
-        }));
-        #[cfg(not(feature = "alloc"))]
-        let servers = Trailing(with_health.then_some([0_u8; 3]));
-        let version = Trailing(with_health.then_some(Version::CURRENT.numbers()));
-        let keys = self.spare_keys.filter(|_| with_health);
-        // Taken from the machine, so that one without fixed memory does not link the encoder.
-        let memory = self.machine.fixed_memory().filter(|_| with_health);
-        let memory = Trailing((memory.is_some() || keys.is_some()).then_some(memory));
-        #[cfg(feature = "alloc")]
-        let keys = keys.map(|keys| {
-            let rare = (self.outsiders, self.raft.never_leads());
-            (keys, Trailing((rare != Default::default()).then_some(rare)))
-        });
-        let rest = (version, memory, Trailing(keys));
-        let payload = (&status, health, upgrade, witness, crowding, host, alarms, servers, rest);
-        self.write_payload(requester, STATUS, &[], &payload, buffer)
+        self.write_payload(requester, STATUS, &[], &status.payload(with_details), buffer)
     }
 
     /// Writes the current configuration. Kept out of line, because its buffer is large.
@@ -235,18 +206,6 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             writer.varint(u64::try_from(size).unwrap_or(u64::MAX))?;
             self.raft.peers().skip(passed).take(count).try_for_each(|peer| writer.postcard(&peer))
         })
-    }
-}
-
-/// An optional trailing field, which takes no bytes when absent.
-struct Trailing<T>(Option<T>);
-
-impl<T: Serialize> Serialize for Trailing<T> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match &self.0 {
-            Some(value) => value.serialize(serializer),
-            None => serializer.serialize_unit(),
-        }
     }
 }
 

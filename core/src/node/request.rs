@@ -55,7 +55,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             Want::Query { query } => self.on_query(request.route.epoch, query),
             Want::Status => {
                 let hint = PaddingHint::read(request.request.padding);
-                Work::Status { with_health: hint == PaddingHint::More }
+                Work::Status { with_details: hint == PaddingHint::More }
             }
             Want::Peers { first } => Work::Peers(first),
             Want::Admin(_) => return,

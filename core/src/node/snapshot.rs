@@ -6,8 +6,10 @@ use rand_core::Rng;
 use super::{Node, NodeError, Platform, ResponseOf, Sessions, state};
 use crate::configuration::MembersBuffer;
 use crate::log::Memory;
-#[cfg(feature = "alloc")]
 use crate::machine::StateMachine;
+#[cfg(feature = "alloc")]
+#[cfg(feature = "alloc")]
+use crate::machine::offload::Offload;
 use crate::machine::{BadSnapshot, Full, Sink, Source};
 use crate::raft::{Install, Piece, SendChunk, Submitted};
 use crate::seal::{CRC, Seal};
@@ -105,7 +107,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         // A checkpoint can be due while the log would keep every entry, but a stored snapshot must
         // replace at least one.
         #[cfg(feature = "alloc")]
-        let base = if self.machine.runs_ahead() { base.max(Index(1)) } else { base };
+        let base = if self.machine.offload().runs_ahead() { base.max(Index(1)) } else { base };
         if let Some(Saving::Done(outcome)) = self.save(base)? {
             self.saved(outcome);
         }
@@ -122,7 +124,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             match self.save(self.raft.applied()) {
                 Ok(Some(Saving::Done(outcome))) => self.saved(outcome),
                 Ok(Some(Saving::Submitted)) => {}
-                Ok(None) => self.rehearsal.is_compaction_deferred = self.machine.runs_ahead(),
+                Ok(None) => {
+                    self.rehearsal.is_compaction_deferred = self.machine.offload().runs_ahead()
+                }
                 Err(error) => self.failure = Some(error),
             }
         }
@@ -173,7 +177,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     pub fn saved(&mut self, outcome: SaveOutcome) {
         let Some(Submitted { applied, base }) = self.raft.submitted_snapshot() else { return };
         #[cfg(feature = "alloc")]
-        self.machine.on_snapshot(matches!(outcome, SaveOutcome::Kept(_)).then_some(applied.index));
+        self.machine
+            .offload_mut()
+            .on_snapshot(matches!(outcome, SaveOutcome::Kept(_)).then_some(applied.index));
         match outcome {
             #[cfg(feature = "alloc")]
             SaveOutcome::Kept(_) if self.rehearsal.is_saving_checkpoint => {
@@ -326,11 +332,14 @@ fn restore_staged<P: Platform, const SESSIONS: usize>(
     #[cfg(feature = "alloc")]
     {
         state::read_before_machine(reader, sessions, machine)?;
-        if let Some(begun) = machine.begin_import(reader) {
+        if let Some(begun) = machine.offload_mut().begin_import(reader) {
             return begun.map(|()| false);
         }
         let bytes = reader.name.length.saturating_sub(reader.offset);
-        if reader.storage.defer_restore(reader.offset, &mut || machine.begin_restore(bytes)) {
+        if reader
+            .storage
+            .defer_restore(reader.offset, &mut || machine.offload_mut().begin_restore(bytes))
+        {
             return Ok(true);
         }
         machine.restore(reader)?;

@@ -9,6 +9,8 @@ use crate::encode::read_whole;
 use crate::era::Era;
 use crate::log::{Entry, EntryKind};
 use crate::machine::StateMachine;
+#[cfg(feature = "alloc")]
+use crate::machine::offload::Offload;
 use crate::message::AdminAnswer;
 use crate::raft::Founding;
 use crate::snapshot::{Snapshot, Summary};
@@ -85,7 +87,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             let _told = self.on_applied(applied);
         }
         #[cfg(feature = "alloc")]
-        if !self.machine.sync_now(self.raft.member().incarnation) {
+        if !self.machine.offload_mut().sync_now(self.raft.member().incarnation) {
             self.has_stopped = true;
             return Err(FoundAloneError::NoRoom);
         }

@@ -2,7 +2,7 @@ use super::*;
 use crate::message::{Answer, Append, Message, Request, VoteRequest, Want};
 use crate::options::Timing;
 use crate::seal::Checksum;
-use crate::status::{Condition, Counters, Health, RoleName, Status};
+use crate::status::{Condition, RoleName, Status};
 use crate::types::{ClientId, ClusterId, Index, Term};
 use crate::wire::Introduction;
 use coracle_kit::seeded::Random;
@@ -154,13 +154,13 @@ fn a_client_is_told_how_a_witness_is() {
     assert_eq!((told.member, told.epoch), (witness.member(), Epoch(9)));
     assert_eq!((told.role, told.condition), (RoleName::Follower, Condition::Ready));
     assert_eq!((told.term, told.leader), (Term(u64::from(u32::MAX)), Some(LEADER.id)));
-    assert_eq!((told.witness.unwrap().is_witness, told.health), (true, Some(Health::default())));
-    assert_eq!(told.version(), crate::Version::CURRENT);
-    assert_eq!((told.upgrade, told.counters), (None, Counters::default()));
+    let Status { member, epoch, role, condition, term, leader, .. } = told;
+    let empty = Status { is_witness: true, ..Status::default() };
+    assert_eq!(told, Status { member, epoch, role, condition, term, leader, ..empty });
     witness.name_key(200);
-    assert_eq!(status(&mut witness).health, Some(Health { key: 200, ..Health::default() }));
+    assert_eq!(status(&mut witness), Status { key: 200, ..told });
     witness.report_spare_keys(SpareKeys([8, 1, 0]));
-    assert!(status(&mut witness).health.unwrap().spare_keys.unwrap().names().eq([7, 0]));
+    assert!(status(&mut witness).spare_keys.unwrap().names().eq([7, 0]));
     answer(&mut witness, Want::Peers { first: 0 }, |answer| {
         assert!(matches!(answer, Answer::Peers { total: 0, .. }), "{answer:?}");
     });

@@ -6,14 +6,12 @@ mod timeouts;
 
 use coracle::message::{Answer, Message, Reply};
 use coracle::rand_core::Rng;
-use coracle::wire::{self, ClientRoute, DecodeError, Header, Route};
+use coracle::wire::{self, ClientRoute, Header, Route};
 use coracle::{
-    Checksum, Client, ClientDropped, ClientEvent, ClientOptions, ClusterId, Epoch, MachineClient,
-    NodeId, Server, Ticks,
+    Checksum, Client, ClientEvent, ClientOptions, ClusterId, Epoch, NodeId, Server, Ticks,
 };
 
 use crate::support::seeded::Random;
-use crate::support::sum::Sum;
 
 type Asker<R = Random> = Client<u8, Checksum, R, 3, 64>;
 

@@ -298,7 +298,6 @@ impl<F: Files> Disk<F> {
     /// Lets the log on disk outgrow the one in memory, whose capacity is `log_bytes`, whenever the
     /// snapshot is larger than that. Snapshots then cost in proportion to the entries.
     ///
-    /// Version 0.1.0 refuses such a directory, so call this only when no rollback to it is needed.
     /// Call it again after each start.
     pub const fn allow_long_log(&mut self, log_bytes: u64) {
         self.growth.memory = Some(log_bytes);

@@ -91,6 +91,13 @@ impl DiskError {
         Self::Unusable { directory, doing, error: Arc::new(error) }
     }
 
+    /// Whether the file system, or this process's view of it, is read-only.
+    #[must_use]
+    pub fn is_read_only(&self) -> bool {
+        matches!(self, Self::Io { error, .. } | Self::Unusable { error, .. }
+            if error.kind() == io::ErrorKind::ReadOnlyFilesystem)
+    }
+
     /// Whether the disk was full. Writing may succeed again once there is space.
     #[must_use]
     pub fn is_full(&self) -> bool {
@@ -105,20 +112,22 @@ impl DiskError {
     }
 }
 
+/// The alternate form does not add that nothing was changed.
 impl fmt::Display for DiskError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let unchanged = unchanged(f);
         match self {
             Self::Io { file, doing, error } => {
                 write!(f, "{file} cannot be {doing} ({error}); unacknowledged writes may be lost")
             }
             Self::Unusable { directory, doing, error } => {
-                write!(f, "{directory} cannot be {doing} ({error}){UNCHANGED}")
+                write!(f, "{directory} cannot be {doing} ({error}){unchanged}")
             }
             Self::InUse(directory) => {
-                write!(f, "{directory} is in use by another process{UNCHANGED}")
+                write!(f, "{directory} is in use by another process{unchanged}")
             }
             Self::Damaged(damage) => write!(f, "{damage}. {ADVICE}"),
-            Self::Foreign { file, what } => write!(f, "{file}: {what}{UNCHANGED}"),
+            Self::Foreign { file, what } => write!(f, "{file}: {what}{unchanged}"),
         }
     }
 }
@@ -130,8 +139,10 @@ impl fmt::Display for Damage {
     }
 }
 
+/// The alternate form does not add that nothing was changed.
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let unchanged = unchanged(f);
         match self {
             Self::Disk(error) => error.fmt(f),
             Self::Raft { directory, error } => {
@@ -140,7 +151,7 @@ impl fmt::Display for StartError {
             Self::Snapshot(file) => write!(
                 f,
                 "{file} was written by a program with another state machine, or with capacity for \
-                 more members or sessions, or by a later version{UNCHANGED}"
+                 more members or sessions, or by a later version{unchanged}"
             ),
         }
     }
@@ -161,7 +172,10 @@ impl std::error::Error for RaftError {}
 impl std::error::Error for StartError {}
 
 /// Ends the message of an error that has left the directory as it was.
-pub const UNCHANGED: &str = "; nothing was changed";
+fn unchanged(f: &fmt::Formatter<'_>) -> &'static str {
+    if f.alternate() { "" } else { "; nothing was changed" }
+}
+
 const ADVICE: &str = "The node refuses to start, because acknowledged data would be missing; \
 nothing was changed. If more than half of the members are healthy, move the whole directory away \
 and start this node with an empty one: it rejoins and gets all data from the others. Otherwise \

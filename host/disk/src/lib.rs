@@ -147,8 +147,6 @@ mod writer;
 pub use ballot::{Ballot, Ballots};
 pub use disk::{Disk, News};
 pub use entry::{Stored, walk};
-#[doc(hidden)] // For `coracle-server`, whose failures say the same in their own words.
-pub use error::UNCHANGED;
 pub use error::{Damage, DiskError, RaftError, StartError};
 pub use files::{Directory, File, Files, ReadOnly};
 pub use format::{Identity, VERSION};

@@ -104,7 +104,7 @@ async fn told(waiting: Waiting<String>) -> Response {
 
 /// Guards against a stuck node. Normally the node times out first.
 async fn within_limit<T>(waiting: Waiting<T>) -> Result<T, Failure> {
-    let late = |_| Err(Failure::Unknown("the node does not answer".to_owned()));
+    let late = |_| Err(Failure::unknown("the node does not answer"));
     timeout(LIMIT, waiting).await.unwrap_or_else(late)
 }
 

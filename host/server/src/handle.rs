@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use coracle::{StateMachine, Status};
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Why};
 use crate::guards::fault::caught;
 use crate::platform::{HostNode, ThreadMachine};
 use pending::{OWN_THREAD, Pending, Promise};
@@ -102,7 +102,7 @@ impl<M: ThreadMachine> Handle<M> {
     /// [`Failure`] says whether nothing happened or the outcome is unknown.
     pub fn command(&self, command: &M::Command<'_>) -> Result<M::Response, Failure> {
         if self.is_own_thread() {
-            return Err(Failure::Refused(OWN_THREAD.to_owned()));
+            return Err(Failure::refused(OWN_THREAD));
         }
         self.begin_command(command).wait()
     }
@@ -110,8 +110,8 @@ impl<M: ThreadMachine> Handle<M> {
     /// Like [`command`](Self::command), but returns at once.
     ///
     /// The commands of a handle and its clones are applied in call order, with many in flight. The
-    /// exceptions are a command that has timed out, which may take effect later, and a leader that is an
-    /// older version or a board.
+    /// exceptions are a command that has timed out, which may take effect later, and a leader that is a
+    /// board.
     pub fn begin_command(&self, command: &M::Command<'_>) -> Pending<M::Response> {
         let (promise, pending) = self.pending(Failure::Unknown);
         let level = M::level_of(command);
@@ -205,7 +205,7 @@ impl<M: ThreadMachine> Handle<M> {
         look: impl FnOnce(&HostNode<M>) -> T + Send + 'static,
     ) -> Pending<T> {
         let (promise, pending) = self.pending(Failure::Refused);
-        let panicked = |why| Failure::Refused(format!("the read has panicked: {why}"));
+        let panicked = |why| Failure::refused(format!("the read has panicked: {why}"));
         let look = move |node: &HostNode<M>| caught(|| look(node)).map_err(panicked);
         self.ask(Request::Read(Box::new(|node| promise.keep(node.and_then(look))), limit));
         pending
@@ -343,7 +343,7 @@ impl<M: ThreadMachine> Handle<M> {
         Self { on_queued: Some(on_queued), ..self.clone() }
     }
 
-    pub(crate) fn pending<T>(&self, broken: fn(String) -> Failure) -> (Promise<T>, Pending<T>) {
+    pub(crate) fn pending<T>(&self, broken: fn(Why) -> Failure) -> (Promise<T>, Pending<T>) {
         Pending::on(self.thread(), broken)
     }
 

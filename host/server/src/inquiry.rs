@@ -307,7 +307,7 @@ impl Inquiries {
         let patience = self.0.borrow().patience;
         let client =
             seeded_client(&servers, RETRY.0.times(patience), RETRY.1.times(patience), random);
-        let client = client.map_err(|error| Failure::Refused(error.to_string()));
+        let client = client.map_err(|error| Failure::refused(error.to_string()));
         let started = client.and_then(|mut client| {
             start(&mut client).map_err(not_started)?;
             Ok(self.start(Subject::Request(client, may_repeat), limit))
@@ -490,7 +490,7 @@ impl fmt::Display for NoAnswer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Timeout(timeout) => timeout.fmt(f),
-            Self::Failed(Failure::Refused(why) | Failure::Unknown(why)) => f.write_str(why),
+            Self::Failed(Failure::Refused(why) | Failure::Unknown(why)) => why.fmt(f),
         }
     }
 }

@@ -126,8 +126,8 @@ mod worker;
 pub use database::{Database, DatabaseHandle};
 #[doc(hidden)] // For `coracle-world`.
 pub use environment::Job;
-pub use failure::Failure;
-pub use failure::reason::Reason;
+pub use failure::unknown_answer;
+pub use failure::{Failure, Reason, Why};
 pub use handle::pending::Pending;
 pub use handle::view::View;
 pub use handle::{End, Handle};
@@ -146,6 +146,7 @@ pub use platform::restore_stored;
 pub use report::accepted_keys;
 #[doc(hidden)] // For `coracle-store`, `coracle-service`, `coracle-testing` and the program.
 pub use report::diagnosis::{Diagnosis, Urgency};
+pub use report::warnings::outdated;
 pub use server::Server;
 pub use service::{Remote, Service, ServiceHandle};
 pub use session::Session;
@@ -182,7 +183,7 @@ pub mod observing {
     pub use crate::datagram::traffic::{Counted, Traffic};
     pub use crate::keys::refusals::Refusals;
     pub use crate::keys::reload::Staleness;
-    pub use crate::report::{Listing, MemberList, Report, Versions, Warning};
+    pub use crate::report::{Elsewhere, Listing, MemberList, Report, Versions, Warning};
     pub use crate::text::entries::{Describe, content};
     pub use crate::text::span::Span;
 }

@@ -7,7 +7,7 @@ pub const MAX_NODES: usize = 32;
 pub const DATAGRAM_BYTES: u16 = 1200;
 
 /// The most client sessions. All members need the same capacity, since one with less could not follow
-/// the log. Earlier versions hold 2,048: allow no more until all members run this one.
+/// the log.
 pub const MAX_SESSIONS: u16 = 5000;
 
 /// The most client requests that may wait at one member.

@@ -18,7 +18,7 @@ use serde::{Serialize, Serializer};
 
 use crate::keys::refusals::Refusals;
 use copies::Copies;
-pub use member_list::{MemberList, check_knows_witnesses, member_list};
+pub use member_list::{Elsewhere, MemberList, member_list};
 pub use members::{Listing, Statuses};
 pub use versions::Versions;
 pub use warnings::Warning;
@@ -60,7 +60,7 @@ impl Report {
         }
     }
 
-    /// The problems that keep the node from serving, or soon may. Older nodes report none.
+    /// The problems that keep the node from serving, or soon may.
     #[must_use]
     pub fn warnings(&self) -> Vec<Warning> {
         warnings::of(&self.status).into_iter().chain(self.added.iter().cloned()).collect()
@@ -114,19 +114,18 @@ struct Form {
     expected: u8,
     answered: u8,
     #[serde(flatten)]
-    health: Option<Health>,
+    health: Health,
     #[serde(flatten)]
     upgrade: Option<Upgrade>,
     #[serde(flatten)]
-    copies: Option<Copies>,
+    copies: Copies,
     warnings: Vec<Warning>,
     peers: Vec<Peer>,
     #[serde(serialize_with = "by_name")]
     counters: Counters,
 }
 
-/// The fields that older nodes do not send.
-#[derive(Default, Serialize)]
+#[derive(Serialize)]
 struct Health {
     stored: bool,
     storage_full: bool,
@@ -203,7 +202,7 @@ impl Form {
             name: names.get(&status.member.id).cloned(),
             names: names.clone(),
             incarnation: status.member.incarnation.to_string(),
-            version: status.version().to_string(),
+            version: status.version.to_string(),
             versions: report.versions.beside(status),
             other_builds: report.other_builds.iter().map(|id| id.0).collect(),
             epoch: (status.epoch != Epoch(0)).then(|| status.epoch.to_string()),
@@ -229,21 +228,21 @@ impl Form {
             members: status.members,
             expected: status.expected,
             answered: status.answered,
-            health: status.health.map(|health| Health {
-                stored: health.is_durable,
-                storage_full: health.is_full,
-                unwritten_for: health.unwritten_for.0,
-                leaderless_for: health.leaderless_for.0,
-                key: health.key,
-                accepted_keys: accepted_keys(&health),
+            health: Health {
+                stored: status.is_durable,
+                storage_full: status.is_full,
+                unwritten_for: status.unwritten_for.0,
+                leaderless_for: status.leaderless_for.0,
+                key: status.key,
+                accepted_keys: accepted_keys(status),
                 refused_certificates: Refusals::of(status),
-            }),
+            },
             upgrade: status.upgrade.map(|upgrade| Upgrade {
                 level: upgrade.level,
                 known_level: upgrade.known,
                 waits_for: upgrade.waits_for.map(|id| id.0),
             }),
-            copies: status.witness.map(Copies::from),
+            copies: Copies::of(status),
             warnings: report.warnings(),
             peers: peers.iter().map(|peer| Peer::new(peer, report)).collect(),
             counters: status.counters,
@@ -253,15 +252,14 @@ impl Form {
 
 /// The names of the keys that a node accepts, starting with the one that seals.
 #[must_use]
-pub fn accepted_keys(health: &coracle::Health) -> Option<Vec<u8>> {
-    Some(std::iter::once(health.key).chain(health.spare_keys?.names()).collect())
+pub fn accepted_keys(status: &Status) -> Option<Vec<u8>> {
+    Some(std::iter::once(status.key).chain(status.spare_keys?.names()).collect())
 }
 
 /// Whether a blank server is trying to form a cluster, and lacks a majority.
 pub(crate) fn is_first_candidate(status: &Status) -> bool {
-    let is_witness = status.witness.is_some_and(|it| it.is_witness);
     let is_blank = status.role == coracle::RoleName::Blank;
-    is_blank && !is_witness && status.answered < status.expected / 2
+    is_blank && !status.is_witness && status.answered < status.expected / 2
 }
 
 impl Fill {
@@ -358,10 +356,7 @@ pub(crate) mod tests {
                 heartbeats: 9,
                 ..Counters::default()
             },
-            health: None,
-            upgrade: None,
-            witness: None,
-            crowding: None,
+            ..Status::default()
         }
     }
 
@@ -389,7 +384,7 @@ pub(crate) mod tests {
         let text = report().to_string();
         for line in [
             "node          1, incarnation 0000000000000abc",
-            "version       0.1.0 build 1",
+            concat!("version       ", env!("CARGO_PKG_VERSION")),
             "epoch         0000000000000def",
             "role          leader in term 2",
             "condition     ready",
@@ -420,9 +415,9 @@ pub(crate) mod tests {
                 storage_full,
                 unwritten_for,
                 leaderless_for: 5_200_000,
-                ..Health::default()
+                ..Form::new(&report()).health
             };
-            Form { leader: None, health: Some(health), ..Form::new(&report()) }.to_string()
+            Form { leader: None, health, ..Form::new(&report()) }.to_string()
         };
         let text = told(false, false, 0);
         assert!(text.contains("\nleader        not known, for 5.2s\n"), "{text}");
@@ -434,9 +429,8 @@ pub(crate) mod tests {
 
     #[test]
     fn what_is_wrong_stands_beside_the_condition() {
-        let mut health = coracle::Health::default();
-        (health.is_durable, health.unwritten_for) = (true, Ticks(12_000_000));
-        let report = Report::new(Status { health: Some(health), ..status() }, Vec::new());
+        let status = Status { is_durable: true, unwritten_for: Ticks(12_000_000), ..status() };
+        let report = Report::new(status, Vec::new());
         let text = report.to_string();
         let hangs = "\ncondition     ready\nwarning       the disk hangs: it has finished no write for 12s; ";
         assert!(text.contains(hangs), "{text}");

@@ -253,7 +253,7 @@ impl<M: ThreadMachine> Server<M> {
 
     /// The longest command, query, response or answer: 1,088 KiB by default, and at most 64 MiB.
     /// For commands the leader's setting applies. With zero, this member keeps the whole cluster to
-    /// commands that fit one entry, as an older version does.
+    /// commands that fit one entry, as a board does.
     pub fn command_bytes(mut self, bytes: usize) -> Self {
         self.settings.command_bytes = bytes.min(MAX_COMMAND_BYTES);
         self

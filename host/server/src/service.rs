@@ -13,6 +13,7 @@ mod gate;
 mod handle;
 mod leadership;
 mod ledger;
+mod legacy;
 mod pipeline;
 mod reading;
 mod remote;
@@ -41,7 +42,6 @@ pub use handle::ServiceHandle;
 pub use leadership::Leadership;
 pub use remote::Remote;
 pub use replica::Replica;
-pub(crate) use replica::needs_marks;
 pub(crate) use run::Run;
 pub(crate) use worker::ServiceWorker;
 
@@ -197,7 +197,7 @@ pub fn recover<S: Service>(path: impl AsRef<Path>, initial: S) -> Result<EntryId
             format!("the state has no snapshot, because {why}; correct its type, and try again")
         };
         match (faults.stop.get().or_else(|| faults.snapshot.get().map(advise)), failure) {
-            (Some(why), Failure::Refused(_)) => Failure::Refused(why),
+            (Some(why), Failure::Refused(_)) => Failure::refused(why),
             (_, failure) => failure,
         }
     })

@@ -260,7 +260,7 @@ impl Session {
     /// # Errors
     /// As [`Session::change`], and when there is no such command.
     pub fn retry<R: DeserializeOwned>(&mut self) -> Result<(EntryId, R), Failure> {
-        let nothing = || Failure::Refused("there is no command to retry".to_owned());
+        let nothing = || Failure::refused("there is no command to retry");
         match self.inherited.take() {
             Some((ticket, long)) => {
                 let ticket = Ticket::decode(&ticket).ok_or_else(nothing)?;
@@ -282,7 +282,7 @@ impl Session {
         &mut self,
         ticket: &[u8],
     ) -> Result<(Vec<u8>, (EntryId, R)), Failure> {
-        let none = || Failure::Refused("this is not a token".to_owned());
+        let none = || Failure::refused("this is not a token");
         let ticket = Ticket::decode(ticket).ok_or_else(none)?;
         self.client.resume(&ticket).map_err(not_started)?;
         let applied = self.finish(self.limits.write, applied)?;
@@ -303,7 +303,7 @@ impl Session {
     }
 
     /// The limit, if the last operation failed because its request or a query's answer was too long. Nothing
-    /// has happened then. A limit below a datagram means that a member is an older version or a board.
+    /// has happened then. A limit below a datagram means that a member is a board.
     pub const fn refused_length(&self) -> Option<usize> {
         self.refused_length
     }

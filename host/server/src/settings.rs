@@ -204,9 +204,7 @@ impl Settings {
         if let Some(worker) = worker {
             worker.resume(&mut node).map_err(|error| self.stop.explain(error))?;
         }
-        if node.storage().had_long_log() {
-            node.storage_mut().allow_long_log(self.log_bytes);
-        }
+        node.storage_mut().allow_long_log(self.log_bytes);
         node.allow_founding();
         Ok(node)
     }

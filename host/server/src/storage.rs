@@ -378,31 +378,15 @@ impl HostStorage {
         timed.disk.reader_of_last(bytes).map_err(io::Error::other)
     }
 
-    /// Whether the directory [had a long log](Disk::needs_replay) when it was opened.
-    pub(crate) const fn had_long_log(&self) -> bool {
-        matches!(self, Self::Disk(timed) if timed.disk.needs_replay())
-    }
-
     /// Whether the log may have been longer than the memory when the directory was opened.
     #[must_use]
     pub const fn needs_replay(&self) -> bool {
-        self.had_long_log() || self.had_overflow()
-    }
-
-    /// Whether [`allow_long_log`](Self::allow_long_log) was called.
-    pub(crate) const fn allows_long_log(&self) -> bool {
-        matches!(self, Self::Disk(timed) if timed.disk.allows_long_log())
+        matches!(self, Self::Disk(timed) if timed.disk.needs_replay()) || self.had_overflow()
     }
 
     /// Whether it is the directory of a server.
     pub(crate) const fn has_directory(&self) -> bool {
         matches!(self, Self::Disk(_))
-    }
-
-    /// Whether the directory's snapshot is larger than this, and a long log is not allowed yet.
-    pub(crate) const fn awaits_long_log(&self, bytes: usize) -> bool {
-        let Self::Disk(timed) = self else { return false };
-        !timed.disk.allows_long_log() && timed.disk.snapshot_bytes() > bytes as u64
     }
 
     /// Whether the snapshot of a long log is being written, and is not overdue.

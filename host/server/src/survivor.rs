@@ -102,9 +102,9 @@ impl<M: StateMachine> Recovery<M> {
         // Opening the directory creates files even if the recovery is then refused.
         let Err(error) = owner.take_files(&path) else { return recovered };
         Err(match recovered {
-            Ok(_) => Failure::Unknown(format!("recovered, but {error}; fix that with chown")),
-            Err(Failure::Refused(why)) => Failure::Refused(format!("{why}; also, {error}")),
-            Err(Failure::Unknown(why)) => Failure::Unknown(format!("{why}; also, {error}")),
+            Ok(_) => Failure::unknown(format!("recovered, but {error}; fix that with chown")),
+            Err(Failure::Refused(why)) => Failure::refused(format!("{why}; also, {error}")),
+            Err(Failure::Unknown(why)) => Failure::unknown(format!("{why}; also, {error}")),
         })
     }
 
@@ -142,7 +142,7 @@ fn found<M: StateMachine>(node: &mut HostNode<M>) -> Result<EntryId, Failure> {
     node.found_alone().map_err(|error| {
         // Polling reveals the error of a failed storage.
         match node.poll(&mut vec![0; usize::from(DATAGRAM_BYTES)]) {
-            Err(NodeError::Storage(error)) => Failure::Unknown(error.to_string()),
+            Err(NodeError::Storage(error)) => Failure::unknown(error.to_string()),
             Ok(_) | Err(_) => refused(found_error(error)),
         }
     })
@@ -247,10 +247,9 @@ fn listed(stored: &Recovered) -> Vec<Member> {
     members(stored).and_then(|(_, members)| members).unwrap_or_default()
 }
 
-/// Drops a trailing "nothing was changed", since a [`Failure`] adds its own.
+/// The alternate form of a disk's error leaves out that nothing was changed, which a [`Failure`] adds.
 fn refused(why: impl Display) -> Failure {
-    let why = why.to_string();
-    Failure::Refused(why.strip_suffix(coracle_disk::UNCHANGED).unwrap_or(&why).to_owned())
+    Failure::refused(format!("{why:#}"))
 }
 
 #[cfg(test)]

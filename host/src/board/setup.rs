@@ -189,7 +189,6 @@ fn survey(
         return Err(hint("the servers have not formed a cluster yet"));
     }
     let plan = plan::make(&list, board, wish)?;
-    session.check_knows_witnesses(&list).map_err(Failure::why)?;
     Ok((plan, session))
 }
 

@@ -121,7 +121,7 @@ impl From<StoreError> for ClientError {
             StoreError::Failure(failure) => Self::Failure(failure),
             StoreError::Refused(
                 why @ (Refusal::TooLarge | Refusal::TooManyKeys | Refusal::OutOfSpace),
-            ) => Self::Failure(Failure::Refused(refusal(why))),
+            ) => Self::Failure(Failure::refused(refusal(why))),
             StoreError::Forgotten { from } => Self::Forgotten { from },
             error => Self::Store(error),
         }

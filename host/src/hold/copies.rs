@@ -24,7 +24,7 @@ pub fn needs_all_servers(session: &mut Session) -> Result<Option<u8>, Failure> {
     // Any server may lead next.
     let statuses = session.statuses(LIMIT)?;
     let old = statuses.iter().filter(|status| status.upgrade.is_none_or(|it| it.known < 3));
-    let copies = old.filter_map(|status| Some(status.witness?.least_copies)).max();
+    let copies = old.map(|status| status.least_copies).max();
     Ok(copies.filter(|copies| *copies > 1 && usize::from(*copies) >= servers))
 }
 

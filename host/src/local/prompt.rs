@@ -262,7 +262,7 @@ impl Clients {
         };
         let note = match (response, request) {
             (Response::Refused(why), _) => {
-                return Err(Failure::Refused(refusal(why)).to_string());
+                return Err(Failure::refused(refusal(why)).to_string());
             }
             (Response::Sum(sum), Some(Request::Sum(left, right, _))) => {
                 return Ok(format!("{left} + {right} = {sum} (term {term}, index {index})"));

@@ -61,7 +61,7 @@ impl Integer for Replica {
 
     fn value(&self) -> Waiting<String> {
         let pending = self.0.begin_read(|machine| value(&machine.query(&Query::Integer)));
-        let other = || Failure::Refused("the answer does not match the query".to_owned());
+        let other = || Failure::refused("the answer does not match the query");
         Box::pin(async move { Ok(pending.await?.ok_or_else(other)?.to_string()) })
     }
 

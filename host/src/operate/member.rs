@@ -166,9 +166,8 @@ fn show(asking: &Asking, json: bool) -> ExitCode {
 /// # Errors
 /// A message with the remedy.
 pub fn check_source(list: &MemberList, session: &Session) -> Result<(), String> {
-    let is_witness = |(_, status): &(_, coracle::Status)| {
-        status.role != RoleName::Blank && status.witness.is_some_and(|it| it.is_witness)
-    };
+    let is_witness =
+        |(_, status): &(_, coracle::Status)| status.role != RoleName::Blank && status.is_witness;
     let addresses = session.servers().iter().map(|server| server.address);
     if list.members.is_empty()
         && session.statuses_at(addresses, LOOKUP_LIMIT).iter().any(is_witness)
@@ -222,7 +221,7 @@ fn add(asking: &Asking, address: &str, (is_learner, is_witness): (bool, bool)) -
         Ok(found) => found,
         Err(why) => return nothing_happened(&why),
     };
-    let checked = newcomer.check_kind(is_witness).map_err(Failure::Refused);
+    let checked = newcomer.check_kind(is_witness).map_err(Failure::refused);
     checked.and_then(|()| newcomer.add(&mut session, !is_learner)).map_or_else(ended, |version| {
         let then = match (is_learner, is_witness) {
             (true, _) => "",

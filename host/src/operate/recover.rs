@@ -173,8 +173,8 @@ impl Plan<'_> {
     fn perform(self, advice: &str) -> Result<String, End> {
         let Self { path, id, recovery, meter, .. } = self;
         meter.during("recovering", || os::recover(recovery)).map_err(|failure| match failure {
-            Failure::Refused(why) => End::Nothing(why),
-            Failure::Unknown(why) => End::Unknown(why),
+            Failure::Refused(why) => End::Nothing(why.to_string()),
+            Failure::Unknown(why) => End::Unknown(why.to_string()),
         })?;
         let (_, report) = look(path, &meter).map_err(End::Unknown)?;
         Ok(format!("{report}\n\nrecovered: node {id} is now a cluster of its own. {advice}"))

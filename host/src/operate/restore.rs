@@ -121,7 +121,7 @@ fn on_this_machine(
     };
     // The directory that it writes is discarded after a failure.
     let refused = |error: io::Error| match error.downcast::<Failure>() {
-        Ok(failure) => io::Error::other(Failure::Refused(failure.why())),
+        Ok(failure) => io::Error::other(failure.without_effect()),
         Err(error) => error,
     };
     restoration.run(|target: &Target<'_>| write(arguments, target, last, store).map_err(refused))

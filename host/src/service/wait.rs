@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_wait_outlasts_outages_and_reports_each_once() {
-        let outage = |why: &str| Err(StoreError::Failure(Failure::Unknown(why.to_owned())));
+        let outage = |why: &str| Err(StoreError::Failure(Failure::unknown(why)));
         let (pending, done) = (ControlFlow::Continue("it".to_owned()), ControlFlow::Break(7));
         let mut reads = [outage("a"), outage("b"), Ok(pending), outage("c"), Ok(done)].into_iter();
         let mut told = Vec::new();

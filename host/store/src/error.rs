@@ -80,7 +80,7 @@ impl StoreError {
 /// The failure of a request for which the operating system has refused something, such as a socket.
 /// Like an outage, that may pass.
 pub(crate) fn lacking(what: &str, error: impl fmt::Display) -> Failure {
-    Failure::Refused(format!("cannot get {what}: {error}"))
+    Failure::refused(format!("cannot get {what}: {error}"))
 }
 
 impl fmt::Display for StoreError {

@@ -258,7 +258,7 @@ fn observe(session: &mut Session, limit: Duration) -> Result<Observed, Failure> 
     let members = list.members.iter().filter_map(|member| place(&member.address));
     let servers = session.servers().iter().map(|server| server.address);
     let mut told = session.statuses_at(members.chain(servers), limit);
-    let senders = told.iter().filter_map(|(_, it)| place(&it.health?.outsiders.other_cluster?));
+    let senders = told.iter().filter_map(|(_, it)| place(&it.outsiders.other_cluster?));
     let unasked: Vec<_> =
         senders.filter(|sender| told.iter().all(|(at, _)| at != sender)).collect();
     let strays = if unasked.is_empty() { Vec::new() } else { session.statuses_at(unasked, limit) };

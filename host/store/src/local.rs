@@ -85,11 +85,11 @@ impl LocalMember {
     pub async fn keep_alive(&self, limit: Duration, lease: LeaseId) -> Result<Renewal, StoreError> {
         let query = encode(&<Query>::Renew(lease));
         let (bytes, pending) = (query.len(), self.handle.begin_renewal_within(limit, query));
-        let submitted = pending.await.map_err(Failure::unnoticed)?;
+        let submitted = pending.await.map_err(Failure::without_effect)?;
         let (epoch, _, answer) = self.outcome(bytes, submitted).map_err(|failed| failed.error)?;
         match postcard::from_bytes(&answer) {
             Ok(Answer::Lease(span)) => Ok(Renewal { epoch, span }),
-            _ => Err(Failure::unknown_answer().into()),
+            _ => Err(coracle_server::unknown_answer().into()),
         }
     }
 
@@ -138,7 +138,7 @@ impl LocalMember {
             Submitted::NotUnderstood => StoreError::Unsupported,
             Submitted::OtherEpoch => StoreError::FormedAnew,
             Submitted::TooLong { limit } => StoreError::too_long(bytes, limit),
-            _ => Failure::Unknown("the outcome is not understood".to_owned()).into(),
+            _ => Failure::unknown("the outcome is not understood").into(),
         };
         Err(error.into())
     }

@@ -19,7 +19,7 @@ mod settings;
 mod snapshot;
 mod steps;
 
-use coracle::internal::Restorer;
+use coracle::internal::{Offload, Restorer};
 use coracle::{
     BadSnapshot, Era, Full, Moment, Sink, SmallMembers, Source, StateMachine, Ticks, Time,
 };
@@ -342,12 +342,12 @@ impl StateMachine for Store {
         self.restore_now(source)
     }
 
-    fn begin_restore(&mut self, bytes: u64) -> Option<Restorer> {
-        self.restorer(bytes)
+    fn offload(&self) -> &impl Offload<Self> {
+        self
     }
 
-    fn finish_restore(&mut self) {
-        self.adopt_restored();
+    fn offload_mut(&mut self) -> &mut impl Offload<Self> {
+        self
     }
 
     fn era(&self) -> Option<&Era> {
@@ -470,6 +470,16 @@ impl StateMachine for Store {
         let ending = self.renewals.end(now.0, is_enough);
         let leases = List::write(ending.iter().copied(), &mut self.errand)?;
         Some(Command::End { leases })
+    }
+}
+
+impl Offload<Self> for Store {
+    fn begin_restore(&mut self, bytes: u64) -> Option<Restorer> {
+        self.restorer(bytes)
+    }
+
+    fn finish_restore(&mut self) {
+        self.adopt_restored();
     }
 }
 

@@ -82,7 +82,7 @@ impl Cluster {
     fn trouble(&self) -> Option<String> {
         self.ids().find_map(|id| {
             if let Some(Exit::Failed(why)) = self.sim.exit(id)
-                && !why.contains(INJECTED)
+                && !Ledger::with(|ledger| ledger.cut_off.contains(&id))
             {
                 return Some(format!("node {id} has stopped: {why}"));
             }
@@ -98,6 +98,3 @@ pub fn alarm(status: Status) -> Option<Warning> {
         .into_iter()
         .find(|warning| matches!(warning.diagnosis(), Diagnosis::Diverged | Diagnosis::BadSnapshot))
 }
-
-/// The error with which a simulation stops a member, in order to restart it.
-pub const INJECTED: &str = "the simulation has cut the power in this import";

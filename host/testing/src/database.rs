@@ -16,7 +16,7 @@ use coracle_server::Server;
 use coracle_server::database::{Database, Result as Fallible};
 use coracle_world::{Exit, Launcher, Spec};
 
-use crate::cluster::{Cluster, INJECTED};
+use crate::cluster::Cluster;
 use crate::ledger::{Ledger, fail};
 use crate::workload::Workload;
 use crate::{Random, Settings, Summary};
@@ -172,7 +172,7 @@ fn supervise(cluster: &Cluster) {
     loop {
         for id in cluster.ids() {
             match cluster.sim.exit(id) {
-                Some(Exit::Failed(why)) if why.contains(INJECTED) => {
+                Some(Exit::Failed(_)) if Ledger::with(|ledger| ledger.cut_off.remove(&id)) => {
                     cluster.sim.crash(id);
                     cluster.sim.start(id);
                 }

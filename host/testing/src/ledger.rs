@@ -30,6 +30,8 @@ pub struct Ledger {
     pub phase: Option<&'static str>,
     /// Whether members execute their commands on another thread.
     pub has_workers: bool,
+    /// The members that an injected error stops, until they are restarted.
+    pub cut_off: BTreeSet<u32>,
     pub acknowledged: u64,
     /// The most commands that may take effect although no client is told so.
     pub unacknowledged: u64,

@@ -158,7 +158,7 @@ fn a_snapshot_that_cannot_be_restored_fails_the_test_although_commands_succeed()
     let mut cluster = UdpCluster::machine(1, || Unrestorable).unwrap();
     cluster.set_timeout(PATIENCE);
     let start = Instant::now();
-    while !cluster.member(1).status().unwrap().health.unwrap().has_bad_snapshot {
+    while !cluster.member(1).status().unwrap().has_bad_snapshot {
         assert!(start.elapsed() < PATIENCE, "no snapshot was tried");
         cluster.command(()).unwrap();
     }

@@ -485,9 +485,7 @@ pub fn a_status_counts_the_time_without_a_leader() {
     cluster.form();
     let leader = cluster.leader().expect("it has formed");
     cluster.pass(HEARTBEAT.times(30));
-    let leaderless = |cluster: &Cluster<3>| {
-        cluster.nodes[leader].status().health.expect("a node says it").leaderless_for
-    };
+    let leaderless = |cluster: &Cluster<3>| cluster.nodes[leader].status().leaderless_for;
     assert_eq!(leaderless(&cluster), Ticks(0));
     cluster.is_cut[leader] = true;
     while cluster.nodes[leader].raft().leader().is_some() {

@@ -184,7 +184,7 @@ fn minus_zero_is_saved_and_a_restarted_member_has_not_diverged() {
         assert!(began.elapsed() < PATIENCE, "the members compare nothing");
         one.command(Decimal::ONE).wait().unwrap();
         for node in [&one, &two] {
-            assert_eq!(node.status().wait().unwrap().health.unwrap().diverged_from, None);
+            assert_eq!(node.status().wait().unwrap().diverged_from, None);
         }
         std::thread::sleep(Duration::from_millis(20));
     }

@@ -16,7 +16,6 @@ use crate::snapshot::SnapshotName;
 use crate::sort::sort_by_key;
 use crate::status::{
     Condition, Counters, Crowding, Gauge, Limits, PeerStatus, ProgressStatus, RoleName, Status,
-    Witnessing,
 };
 use crate::types::{ClusterId, EntryId, HardState, Index, Term, Ticks};
 
@@ -49,10 +48,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             expected: u8::try_from(self.others.len() + 1).unwrap_or(u8::MAX),
             answered: u8::try_from(answered).unwrap_or(u8::MAX),
             counters: self.counters,
-            health: None,
-            upgrade: None,
-            witness: Some(self.witnessing()),
-            crowding: Some(self.crowding()),
+            leaderless_for: self.leaderless_for(),
+            other_cluster: self.other_cluster(),
+            rolled_back: self.rolled_back(),
+            crowding: self.crowding(),
+            #[cfg(feature = "alloc")]
+            never_leads: self.never_leads,
+            is_witness: self.is_witness,
+            copies: self.copies().map(|copies| u8::try_from(copies).unwrap_or(u8::MAX)),
+            least_copies: self.min_copies,
+            ..Status::default()
         }
     }
 
@@ -103,13 +108,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Crowding { last: self.crowding.last.filter(|_| leads), ..self.crowding }
     }
 
-    fn witnessing(&self) -> Witnessing {
-        let copies = self.copies().map(|copies| u8::try_from(copies).unwrap_or(u8::MAX));
-        Witnessing { is_witness: self.is_witness, copies, least_copies: self.min_copies }
-    }
-
     /// How long the node has been without a leader.
-    pub(crate) fn leaderless_for(&self) -> Ticks {
+    fn leaderless_for(&self) -> Ticks {
         if self.leader().is_some() { Ticks(0) } else { self.now.since(self.refuse_votes_until) }
     }
 

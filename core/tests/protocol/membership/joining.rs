@@ -138,8 +138,11 @@ fn a_node_without_a_place_skips_a_hello_and_only_a_leader_reports_it() {
     let (nonce, standing) = (question.expect("it is asked back").nonce, Standing::Blank);
     let reply = HelloReply { nonce, standing, sizes, address };
     bench.answers_outside(new, Message::HelloReply(reply));
-    let crowding = |bench: &Bench| bench.raft.status().crowding.map(|it| (it.times, it.last));
-    assert_eq!(crowding(&bench), Some((1, Some(new))));
+    let crowding = |bench: &Bench| {
+        let it = bench.raft.status().crowding;
+        (it.times, it.last)
+    };
+    assert_eq!(crowding(&bench), (1, Some(new)));
     // Hellos come every eight heartbeats.
     for is_asked in [false, true] {
         (0..8).for_each(|_| beat(&mut bench));
@@ -147,7 +150,7 @@ fn a_node_without_a_place_skips_a_hello_and_only_a_leader_reports_it() {
         assert_eq!(question.is_some(), is_asked);
     }
     bench.hears(ONE, heartbeat(9, at(1, 1), 0));
-    assert_eq!(crowding(&bench), Some((1, None)));
+    assert_eq!(crowding(&bench), (1, None));
 }
 
 #[test]

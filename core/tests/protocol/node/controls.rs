@@ -94,7 +94,7 @@ fn the_version_is_the_packages() {
     let [major, minor, patch] = Version::CURRENT.numbers();
     assert_eq!(format!("{major}.{minor}.{patch}"), env!("CARGO_PKG_VERSION"));
     assert_eq!(Version::CURRENT.to_string(), env!("CARGO_PKG_VERSION"));
-    assert!(!Version::CURRENT.lacks_safety_fixes());
+    assert!(Version::CURRENT >= Version::OLDEST_SUPPORTED);
 }
 
 #[test]

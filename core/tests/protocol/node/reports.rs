@@ -2,14 +2,13 @@
 
 use coracle::internal::{Outsiders, RefusedCertificates};
 use coracle::message::{Answer, Request, Want};
-use coracle::wire::{self, DecodeError};
+use coracle::wire::{self};
 use coracle::{
-    Caller, Checksum, Dropped, Event, Gauge, NodeId, ProposalFate, RoleName, SmallMembers,
-    SpareKeys, StaleCredentials, Status, Storage, TableLimits, Ticks, Volatile,
+    Event, Gauge, NodeId, ProposalFate, RoleName, SmallMembers, SpareKeys, StaleCredentials,
+    Status, Storage, TableLimits, Ticks, Volatile,
 };
 
 use crate::support::cluster::{Cluster, HEARTBEAT};
-use crate::support::seeded::Random;
 
 /// The status that a client gets, which asks for all fields.
 fn status(cluster: &mut Cluster, place: usize) -> Status {
@@ -24,11 +23,11 @@ fn status(cluster: &mut Cluster, place: usize) -> Status {
 #[test]
 fn a_client_sees_what_the_host_has_reported() {
     let (mut cluster, leader) = Cluster::formed(true);
-    let health = status(&mut cluster, leader).health.unwrap();
-    assert_eq!((health.key, health.date, health.stale), (0, None, StaleCredentials::default()));
-    assert_eq!((health.diverged_from, health.has_bad_snapshot), (None, false));
-    assert_eq!((health.is_durable, health.is_full, health.fixed_memory), (true, false, None));
-    assert_eq!([health.unwritten_for, health.full_for], [Ticks(0); 2]);
+    let told = status(&mut cluster, leader);
+    assert_eq!((told.key, told.date, told.stale), (0, None, StaleCredentials::default()));
+    assert_eq!((told.diverged_from, told.has_bad_snapshot), (None, false));
+    assert_eq!((told.is_durable, told.is_full, told.fixed_memory), (true, false, None));
+    assert_eq!([told.unwritten_for, told.full_for], [Ticks(0); 2]);
 
     let mut stale = StaleCredentials::default();
     (stale.tokens, stale.certificate_expires) = (true, Some(1));
@@ -37,10 +36,10 @@ fn a_client_sees_what_the_host_has_reported() {
     node.report_stale(stale);
     node.report_date(1_800_000_000);
     node.report_machine(Some(NodeId(2)), true);
-    let health = status(&mut cluster, leader).health.unwrap();
-    assert_eq!((health.key, health.date, health.stale), (5, Some(1_800_000_000), stale));
-    assert_eq!((health.diverged_from, health.has_bad_snapshot), (Some(NodeId(2)), true));
-    assert_eq!((health.spare_keys, health.outsiders), (None, Outsiders::default()));
+    let told = status(&mut cluster, leader);
+    assert_eq!((told.key, told.date, told.stale), (5, Some(1_800_000_000), stale));
+    assert_eq!((told.diverged_from, told.has_bad_snapshot), (Some(NodeId(2)), true));
+    assert_eq!((told.spare_keys, told.outsiders), (None, Outsiders::default()));
 
     let (keys, refused) =
         (SpareKeys::default(), RefusedCertificates { count: 3, date: 4, reason: 5 });
@@ -56,14 +55,14 @@ fn a_client_sees_what_the_host_has_reported() {
         },
     ] {
         cluster.node(leader).report_outsiders(outsiders);
-        let health = status(&mut cluster, leader).health.unwrap();
-        assert_eq!((health.spare_keys, health.outsiders), (Some(keys), outsiders));
-        assert_eq!((health.fixed_memory, health.never_leads), (None, false));
+        let told = status(&mut cluster, leader);
+        assert_eq!((told.spare_keys, told.outsiders), (Some(keys), outsiders));
+        assert_eq!((told.fixed_memory, told.never_leads), (None, false));
     }
     let follower = (leader + 1) % 3;
     cluster.node(follower).report_spare_keys(keys);
     cluster.node(follower).never_lead();
-    assert!(status(&mut cluster, follower).health.unwrap().never_leads);
+    assert!(status(&mut cluster, follower).never_leads);
 }
 
 #[test]

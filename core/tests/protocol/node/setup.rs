@@ -95,7 +95,7 @@ fn a_node_without_a_durable_storage_says_so() {
         let raft =
             Raft::new(&options, &[NodeId(2)], Array::zeroed(), Random::new(7), Checksum).unwrap();
         let node = Node::<Board<Sum, S>, 4, 4, 4>::new(raft, storage, Sum(0));
-        (node.raft().member().incarnation.is_stored(), node.status().health.unwrap().is_durable)
+        (node.raft().member().incarnation.is_stored(), node.status().is_durable)
     }
     assert_eq!(is_stored(Volatile), (false, false));
     assert_eq!(is_stored(VolatileSnapshots::new([0; 64], [0; 64])), (false, false));

@@ -216,10 +216,7 @@ fn a_status_says_who_is_expected_and_who_has_answered() {
     blank.drive();
     let status = blank.raft.status();
     assert_eq!((status.expected, status.answered, status.members), (3, 0, 0));
-    assert!(
-        !blank.raft.is_witness()
-            && status.witness.is_some_and(|it| !it.is_witness && it.least_copies == 1)
-    );
+    assert!(!blank.raft.is_witness() && !status.is_witness && status.least_copies == 1);
     let mut bench = Bench::leader(&[1]);
     let status = bench.raft.status();
     assert_eq!((status.expected, status.answered, status.members), (3, 2, 3));

@@ -76,8 +76,9 @@ fn health_is_told_to_clients_that_ask_for_more() {
         let request = Request { want: Want::Status, padding: &padding };
         ask(&mut cluster, leader, request, |answer, _| {
             let Answer::Status(status) = answer else { panic!("{answer:?}") };
-            let health = Status::decode(status).unwrap().health;
-            assert_eq!(health.map(|health| (health.is_durable, health.key)), told);
+            let status = Status::decode(status).unwrap();
+            let has_details = status.version == coracle::Version::CURRENT;
+            assert_eq!(has_details.then_some((status.is_durable, status.key)), told);
         });
     }
 }

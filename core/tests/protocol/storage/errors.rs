@@ -278,6 +278,6 @@ fn a_node_whose_storage_is_full_says_so() {
     for (room, is_full) in [(0, true), (4096, false)] {
         let mut node = start(0, &[], Shaky { room, ..Shaky::new(Fault::None) }, 8);
         let _refused = node.propose(&1);
-        assert_eq!(node.status().health.unwrap().is_full, is_full, "{room} bytes");
+        assert_eq!(node.status().is_full, is_full, "{room} bytes");
     }
 }

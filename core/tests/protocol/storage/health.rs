@@ -274,6 +274,6 @@ fn a_node_is_full_when_commands_find_no_room_since_its_medium_had_none_for_a_sna
         }
         let status = cluster.nodes[leader].status();
         let case = format!("room: {has_room}, {others} others, filled: {fills}");
-        assert_eq!(status.health.unwrap().is_full, is_full, "{case}: {:?}", status.limits);
+        assert_eq!(status.is_full, is_full, "{case}: {:?}", status.limits);
     }
 }

@@ -143,8 +143,8 @@ fn a_witness_leaves_its_version_out_of_a_status_that_would_be_too_long() {
         let Message::Reply(Reply { answer: Answer::Status(bytes), .. }) = reply else { panic!() };
         let status = Status::decode(bytes).unwrap();
         assert_eq!(status.last, at(term, index));
-        assert!(status.health.unwrap().is_durable);
-        assert_eq!(status.version() == Version::CURRENT, has_version, "index {index}");
+        assert!(status.is_durable);
+        assert_eq!(status.version == Version::CURRENT, has_version, "index {index}");
     }
 }
 

@@ -93,7 +93,7 @@ impl Transport for Link<'_> {
                 let is_long =
                     matches!(&request, Request::Command { bytes, .. } if bytes.len() > SHORT_BYTES);
                 let patience = if is_long { Duration::MAX } else { STUCK_AFTER };
-                let stuck = |_| Err(StoreError::from(Failure::Unknown(STUCK.to_owned())).into());
+                let stuck = |_| Err(StoreError::from(Failure::unknown(STUCK)).into());
                 timeout(patience, member.submit(self.limit, request)).await.unwrap_or_else(stuck)
             }
             Route::Session(loan) => loan.submit(self.limit, request).await,
@@ -106,7 +106,7 @@ impl Transport for Link<'_> {
 async fn unless_stuck<T>(
     read: impl Future<Output = Result<T, StoreError>>,
 ) -> Result<T, StoreError> {
-    let stuck = |_| Err(Failure::Refused(STUCK.to_owned()).into());
+    let stuck = |_| Err(Failure::refused(STUCK).into());
     timeout(STUCK_AFTER, read).await.unwrap_or_else(stuck)
 }
 

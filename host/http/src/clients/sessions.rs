@@ -141,7 +141,7 @@ impl Loan {
         let shared = Arc::clone(&self.0);
         spawn_blocking(move || work(&mut lock(&shared))).await.unwrap_or_else(|error| {
             lock(&self.0).is_spent = true;
-            Err(StoreError::from(Failure::Unknown(error.to_string())).into())
+            Err(StoreError::from(Failure::unknown(error.to_string())).into())
         })
     }
 }
@@ -181,7 +181,7 @@ impl Borrowed {
             Err(CommandError { error: StoreError::Failure(failure), token })
                 if token.is_some() || matches!(failure, Failure::Refused(_)) =>
             {
-                Err(failure.unnoticed().into())
+                Err(failure.without_effect().into())
             }
             _ => Ok(()),
         }

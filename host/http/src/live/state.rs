@@ -92,7 +92,7 @@ impl Node {
             last: status.map(|status| status.last.index.0),
             commit: status.map(|status| status.commit.0),
             applied: status.map(|status| status.applied.0),
-            is_witness: status.map(|it| it.witness.is_some_and(|witness| witness.is_witness)),
+            is_witness: status.map(|it| it.is_witness),
             condition: status.map(|status| status.condition.to_string()),
         }
     }

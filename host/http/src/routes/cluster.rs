@@ -129,7 +129,7 @@ async fn metrics(
         (None, Arc::default())
     };
     // The status also covers the clients of the node's other listeners.
-    let reported = report.as_ref().and_then(|it| it.status.health?.stale.certificate_expires);
+    let reported = report.as_ref().and_then(|it| it.status.stale.certificate_expires);
     let expiry = expiry.map(|expiry| expiry.0).into_iter().chain(reported.map(Expiry)).min();
     let mut page =
         metrics::page(report.as_deref(), traffic, contents.as_deref(), &versions, expiry);

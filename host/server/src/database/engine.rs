@@ -9,7 +9,7 @@ use super::batch::Batch;
 use super::bookmarks::{Bookmarks, Mark, Responses};
 use super::{Commands, Database, rows};
 use crate::failure::Failure;
-use crate::failure::reason::Opening;
+use crate::failure::member_ended;
 use crate::guards::fault::caught;
 use crate::service::Run;
 
@@ -111,10 +111,10 @@ impl<D: Database> Engine<D> {
         let why = match database.filter(|_| is_served && !self.is_cancelled()) {
             Some(database) => match database.view() {
                 Ok(view) => return Ok(view),
-                Err(why) => format!("the database gives no view: {why}"),
+                Err(why) => format!("the database gives no view: {why}").into(),
             },
-            None if self.is_cancelled() => Opening::MemberEnded.to_string(),
-            None => "this node is still importing a snapshot: retry, or ask another".to_owned(),
+            None if self.is_cancelled() => member_ended(),
+            None => "this node is still importing a snapshot: retry, or ask another".into(),
         };
         Err(Failure::Refused(why))
     }

@@ -81,13 +81,13 @@ impl<D: Database> DatabaseHandle<D> {
         let save = move || {
             let last = last.wait()?;
             backup::write(&path, last, engine.view()?, &engine).map_err(|why| {
-                Failure::Refused(format!("{} is not written: {why}", path.display()))
+                Failure::refused(format!("{} is not written: {why}", path.display()))
             })
         };
         let thread = thread::Builder::new().name("backup".to_owned());
         match thread.spawn(move || promise.keep(save())) {
             Ok(_) => pending,
-            Err(error) => Pending::ready(Err(Failure::Refused(error.to_string()))),
+            Err(error) => Pending::ready(Err(Failure::refused(error.to_string()))),
         }
     }
 

@@ -10,7 +10,7 @@ use coracle_disk::Recovered;
 use super::engine::Engine;
 use super::keeper::{Keeper, Options};
 use super::{Commands, Database, Result, backup};
-use crate::failure::Failure;
+use crate::failure::{Failure, Why};
 use crate::service::Replica;
 use crate::survivor::{Recovery, Restore, check_user};
 
@@ -30,11 +30,11 @@ pub fn recover<D: Database>(
     let replica = Replica::new(Commands::<D>(PhantomData));
     let stop = replica.faults().stop.clone();
     let mut recovery = Recovery::read(data_dir, replica)?;
-    keeper.open_in(data_dir, recovery.stored()).map_err(Failure::Refused)?;
+    keeper.open_in(data_dir, recovery.stored()).map_err(Failure::refused)?;
     recovery.machine_mut().attach(Box::new(keeper));
     recovery.run().map_err(|failure| {
         let is_changed = engine.records().has_written || matches!(failure, Failure::Unknown(_));
-        let why = stop.get().unwrap_or_else(|| failure.why());
+        let why = stop.get().map_or_else(|| failure.into(), Why::from);
         if is_changed { Failure::Unknown(why) } else { Failure::Refused(why) }
     })
 }
@@ -55,7 +55,7 @@ pub fn restore<D: Database>(
     let backup = backup.as_ref();
     check_user(to.path())?;
     let (header, mut rows) = backup::open::<D>(backup).map_err(|why| {
-        Failure::Refused(format!("{} cannot be restored: {why}", backup.display()))
+        Failure::refused(format!("{} cannot be restored: {why}", backup.display()))
     })?;
     to.run_with(|staging| {
         let (mut keeper, _) = keeper(open);

@@ -1,9 +1,9 @@
 //! Queries that a member answers itself, at once and without a leader.
 //!
-//! They start with bytes that no state machine's query does, so earlier versions refuse them as malformed.
+//! They start with bytes that no state machine's query does, so a board refuses them as malformed.
 
 use coracle::{Epoch, Index, NodeId};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use super::hash::mix;
 
@@ -21,7 +21,7 @@ pub enum Probe<'a> {
         #[serde(borrow, with = "serde_bytes")]
         part: &'a [u8],
     },
-    /// Asks for the version of the member's guards, a `u8`: 2 for release 0.1.1, or [`FORMAT`].
+    /// Asks for the version of the member's guards, which is [`FORMAT`]. Only 0.1.3 asks.
     Format,
     /// Asks a member to replace its log up to an index by a snapshot: a [`Compacted`].
     Compact { member: NodeId, index: Index },
@@ -39,15 +39,11 @@ pub struct Digest {
     /// digests are compared only if one of the two is equal, or the outlines agree.
     pub build: u64,
     pub shape: u64,
-    /// Version 0.1.0 sends none, and ignores it. So a digest must be the end of its message.
-    #[serde(deserialize_with = "unless_absent")]
+    /// Only a service has these two.
     pub outline: Option<Outline>,
-    /// Versions up to 0.1.1 send none.
-    #[serde(deserialize_with = "unless_absent")]
     pub restored: Option<Restored>,
     /// If a service computes `value` itself, a hash of all that its state serializes. Another build
-    /// may compute it differently. Versions up to 0.1.2 send none.
-    #[serde(deserialize_with = "unless_absent")]
+    /// may compute it differently.
     pub content: Option<u64>,
 }
 
@@ -91,7 +87,7 @@ pub enum Compacted {
 /// The outcome of a probe.
 pub enum Probed<T> {
     Answer(T),
-    /// The node has an earlier version.
+    /// The node does not know the probe, as a board does not.
     Unsupported,
     Silent,
 }
@@ -151,14 +147,8 @@ impl Outline {
     }
 }
 
-fn unless_absent<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
-    deserializer: D,
-) -> Result<Option<T>, D::Error> {
-    Ok(Option::deserialize(deserializer).unwrap_or(None))
-}
-
 impl Probed<Option<String>> {
-    /// The name of the node's machine, if it has answered. Earlier versions have none.
+    /// The name of the node's machine, if it has answered. A board has none.
     pub fn name(self) -> Option<Option<String>> {
         match self {
             Self::Answer(name) => Some(name),
@@ -178,7 +168,6 @@ pub fn append(mut bytes: Vec<u8>, value: &impl Serialize) -> Vec<u8> {
     bytes
 }
 
-/// Members with this format collect several samples at once, and accept scalars that change.
 pub const FORMAT: u8 = 3;
 /// It starts with an overlong varint.
 const MAGIC: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xffcoracle";

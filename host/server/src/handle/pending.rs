@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 use std::thread::{self, ThreadId};
 
 use crate::failure::Failure;
-use crate::failure::reason::Opening;
+use crate::failure::{Why, member_ended};
 
 /// An operation in progress. It continues whether or not a thread waits for it.
 ///
@@ -19,14 +19,14 @@ pub struct Pending<T> {
     shared: Arc<Shared<T>>,
     /// The thread that delivers the outcome, and so cannot wait for it.
     owner: Option<ThreadId>,
-    broken: fn(String) -> Failure,
+    broken: fn(Why) -> Failure,
 }
 
 /// The sending side, held by the member's loop.
 pub struct Promise<T> {
     shared: Arc<Shared<T>>,
     /// Creates the failure if the member ends first. `None` once the outcome is delivered.
-    broken: Option<fn(String) -> Failure>,
+    broken: Option<fn(Why) -> Failure>,
 }
 
 struct Shared<T> {
@@ -65,7 +65,7 @@ enum State<T> {
 
 impl<T> Pending<T> {
     /// Creates both sides of an operation. `broken` creates its failure if the member ends first.
-    pub(crate) fn new(broken: fn(String) -> Failure) -> (Promise<T>, Self) {
+    pub(crate) fn new(broken: fn(Why) -> Failure) -> (Promise<T>, Self) {
         let shared =
             Arc::new(Shared { state: Mutex::new(State::Open(None)), ended: Condvar::new() });
         let promise = Promise { shared: Arc::clone(&shared), broken: Some(broken) };
@@ -73,7 +73,7 @@ impl<T> Pending<T> {
     }
 
     /// Like [`new`](Self::new), for an outcome that depends on this thread.
-    pub(crate) fn on(owner: ThreadId, broken: fn(String) -> Failure) -> (Promise<T>, Self) {
+    pub(crate) fn on(owner: ThreadId, broken: fn(Why) -> Failure) -> (Promise<T>, Self) {
         let (promise, pending) = Self::new(broken);
         (promise, Self { owner: Some(owner), ..pending })
     }
@@ -111,7 +111,7 @@ impl<T> Pending<T> {
                 _ => *state = State::Blocked,
             }
             if self.owner == Some(thread::current().id()) {
-                return Err((self.broken)(OWN_THREAD.to_owned()));
+                return Err((self.broken)(OWN_THREAD.into()));
             }
             state = self.shared.ended.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
@@ -202,7 +202,7 @@ impl<T> Promise<T> {
 impl<T> Drop for Promise<T> {
     fn drop(&mut self) {
         if let Some(failure) = self.broken {
-            self.tell(Outcome::Ready(Err(failure(Opening::MemberEnded.to_string()))));
+            self.tell(Outcome::Ready(Err(failure(member_ended()))));
         }
     }
 }
@@ -256,7 +256,7 @@ mod tests {
     fn a_promise_that_is_broken_leaves_the_outcome_unknown() {
         let (promise, pending) = Pending::<u8>::new(Failure::Unknown);
         drop(promise);
-        assert_eq!(pending.wait(), Err(Failure::Unknown(Opening::MemberEnded.to_string())));
+        assert_eq!(pending.wait(), Err(Failure::Unknown(member_ended())));
     }
 
     struct Woken(std::sync::mpsc::Sender<()>);

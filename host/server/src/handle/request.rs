@@ -7,7 +7,7 @@ use std::time::Duration;
 use coracle::{Epoch, Outcome};
 
 use crate::failure::Failure;
-use crate::failure::reason::Opening;
+use crate::failure::member_ended;
 use crate::handle::pending::Promise;
 use crate::handle::submission::Submission;
 use crate::handle::view::View;
@@ -38,7 +38,7 @@ impl<M: ThreadMachine> Request<M> {
     /// Ends a request that no member will see. Dropping a command would leave its outcome unknown.
     pub fn refuse(self) {
         if let Self::Submit(_, done) = self {
-            done(Ending::Failed(Failure::Refused(Opening::MemberEnded.to_string()), None));
+            done(Ending::Failed(Failure::Refused(member_ended()), None));
         }
     }
 }

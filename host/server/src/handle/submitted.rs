@@ -4,19 +4,19 @@ use coracle::{EntryId, Outcome, StateMachine, Term};
 use serde::de::DeserializeOwned;
 
 use crate::encoding;
-use crate::failure::reason::Opening;
 use crate::failure::{Failure, applied, by_fate, ended, is_not_understood};
+use crate::failure::{Reason, Why, formed_anew};
 use crate::handle::request::Ending;
 use crate::handle::submission::Submitted;
 
 /// Encodes a command, unless no member could decode it.
 pub fn encode<M: StateMachine>(command: &M::Command<'_>) -> Result<Vec<u8>, Failure> {
     let refused = |why: String| {
-        Failure::Refused(format!(
-            "{} ({why}): a `StateMachine` uses postcard, which cannot handle `#[serde(tag)]`, \
-             `untagged`, `flatten`, `skip_serializing_if` or `serde_json::Value`; a `Service` can",
-            Opening::CommandCannotBeSent
-        ))
+        Failure::Refused(Reason::Unencodable.because(format_args!(
+            "the command cannot be sent ({why}): a `StateMachine` uses postcard, which cannot \
+             handle `#[serde(tag)]`, `untagged`, `flatten`, `skip_serializing_if` or \
+             `serde_json::Value`; a `Service` can"
+        )))
     };
     let bytes = encoding::encode(command).map_err(refused)?;
     encoding::decode::<M::Command<'_>>(&bytes).map_err(refused)?;
@@ -32,8 +32,8 @@ pub fn response<R: DeserializeOwned>(ending: Ending<'_>, level: Option<u8>) -> R
             Err(by_fate(*fate, not_admitted(level)))
         }
         Ending::Outcome(_, outcome) => applied(*outcome).map(|(_, response)| response),
-        Ending::TooLong(refusal) => Err(Failure::Refused(refusal.to_string())),
-        Ending::OtherEpoch => Err(Failure::Refused(Opening::FormedAnew.to_string())),
+        Ending::TooLong(refusal) => Err(Failure::refused(refusal)),
+        Ending::OtherEpoch => Err(Failure::Refused(formed_anew(""))),
         Ending::Failed(failure, _) => Err(failure),
     }
 }
@@ -68,19 +68,16 @@ pub fn renewal(ending: Ending<'_>) -> Result<Submitted<Vec<u8>>, Failure> {
 }
 
 /// The reasons for which a leader refuses a command that this member can decode.
-fn not_admitted(level: Option<u8>) -> String {
+fn not_admitted(level: Option<u8>) -> Why {
     match level {
-        None => {
-            "the command has no level, so only the state machine itself may propose it".to_owned()
-        }
-        Some(level @ 2..) => format!(
-            "{} {level}, and either some member does not support that yet, which `coracle status` \
-             names, or the leader's state machine does not admit it",
-            Opening::CommandHasLevel
-        ),
-        Some(_) => format!(
-            "{} because it runs an earlier version, or its state machine does not admit it",
-            Opening::UnknownToLeader
+        None => "the command has no level, so only the state machine itself may propose it".into(),
+        Some(level @ 2..) => Reason::NotUnderstood.because(format_args!(
+            "the command has level {level}, and either some member does not support that yet, \
+             which `coracle status` names, or the leader's state machine does not admit it"
+        )),
+        Some(_) => Reason::NotUnderstood.because(
+            "the leader does not know the command because it runs an earlier version, or its \
+             state machine does not admit it",
         ),
     }
 }

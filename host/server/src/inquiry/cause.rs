@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use coracle::{Member, NodeId, RoleName, Status};
 
-use crate::failure::reason::Opening;
+use crate::failure::{Reason, Why};
 use crate::platform::HostClient;
 use crate::report::diagnosis::Diagnosis;
 use crate::report::warnings::{self, never_lead_remedy};
@@ -102,9 +102,7 @@ impl Cause {
             let node = status.member.id;
             warnings::of(status).iter().find_map(|warning| match warning.diagnosis() {
                 Diagnosis::TooFewCopies => Some(Self::TooFewCopies),
-                Diagnosis::DiskFull if status.health.is_some_and(|health| !health.is_durable) => {
-                    Some(Self::StateTooLarge { node })
-                }
+                Diagnosis::DiskFull if !status.is_durable => Some(Self::StateTooLarge { node }),
                 Diagnosis::DiskFull => Some(Self::Disk { node, is_full: true }),
                 Diagnosis::DiskSlow | Diagnosis::DiskHangs => {
                     Some(Self::Disk { node, is_full: false })
@@ -145,7 +143,7 @@ impl Cause {
     fn other_disk(is_full: bool, statuses: &[Status]) -> Option<Self> {
         let is_other = |status: &&Status| match is_full {
             true => is_stalled(status),
-            false => status.health.is_some_and(|health| health.is_full && health.is_durable),
+            false => status.is_full && status.is_durable,
         };
         let node = statuses.iter().filter(is_other).map(|status| status.member.id).min()?;
         Some(Self::Disk { node, is_full: !is_full })
@@ -199,7 +197,7 @@ impl fmt::Display for Cause {
             }
             Self::TooFewCopies => f.write_str("fewer servers are up than --copies requires"),
             Self::NoLeader => f.write_str("nodes can be reached, but none of them leads"),
-            Self::Busy => Opening::Busy.fmt(f),
+            Self::Busy => f.write_str("the cluster is busy or out of room"),
             Self::Unanswered => f.write_str("the nodes report no problem"),
         }
     }
@@ -266,8 +264,7 @@ impl Timeout {
             };
             return write!(
                 f,
-                "{} {seconds} s ({}){hint}",
-                Opening::NoServerAnsweredWithin,
+                "no server answered within {seconds} s ({}){hint}",
                 servers.join(", ")
             );
         }
@@ -275,9 +272,9 @@ impl Timeout {
         let is_busy = *busy > 0 && !matches!(cause, Cause::NoMajority { .. } | Cause::NoLeader);
         match (sent, busy) {
             _ if self.is_leaderless && !is_busy => {
-                write!(f, "{} {seconds} s: {}", Opening::NoAnswerWithin, Cause::NoLeader)
+                write!(f, "no answer within {seconds} s: {}", Cause::NoLeader)
             }
-            (_, 0) => write!(f, "{} {seconds} s", Opening::NoAnswerWithin),
+            (_, 0) => write!(f, "no answer within {seconds} s"),
             (1, _) => write!(f, "{}: it accepted nothing {within}", Cause::Busy),
             _ if busy >= sent => {
                 write!(f, "{}: it refused all {sent} requests {within}", Cause::Busy)
@@ -288,6 +285,12 @@ impl Timeout {
             Cause::NoLeader | Cause::Busy | Cause::Unanswered => Ok(()),
             cause => write!(f, " ({cause}{})", self.also),
         }
+    }
+}
+
+impl From<&Timeout> for Why {
+    fn from(timeout: &Timeout) -> Self {
+        Reason::Timeout.because(timeout)
     }
 }
 

@@ -81,11 +81,10 @@ impl Refusals {
     /// The refusals in a status, if there were any.
     #[must_use]
     pub fn of(status: &Status) -> Option<Self> {
-        let health = status.health?;
-        let refused = health.outsiders.refused_certificates?;
+        let refused = status.outsiders.refused_certificates?;
         Some(Self {
             count: refused.count,
-            seconds_ago: health.date?.saturating_sub(refused.date),
+            seconds_ago: status.date?.saturating_sub(refused.date),
             reason: CertificateFault::from_number(refused.reason).text(),
         })
     }

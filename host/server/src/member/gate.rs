@@ -26,9 +26,6 @@ pub trait Gate<M: ThreadMachine> {
     /// The other members that have announced another build.
     fn other_builds(&self, node: &HostNode<M>) -> Vec<NodeId>;
 
-    /// Whether a member runs version 0.1.0, to which this one must be able to return.
-    fn has_earlier_member(&self, node: &HostNode<M>) -> bool;
-
     /// Has further digests include the state after a restart.
     fn doubt_digests(&self, node: &HostNode<M>);
 }

@@ -61,7 +61,7 @@ impl<M: ThreadMachine> Guards<M> {
             comparison: checks.digest.map(comparison),
             gate: checks.gate.map(|open| open(inquiries.clone(), settings.timing)),
             has_bad_snapshot: false,
-            overflow: Box::new(Overflow::new(inquiries.clone())),
+            overflow: Box::new(Overflow::default()),
         })
     }
 }
@@ -86,8 +86,7 @@ impl<M: ThreadMachine> Member<M> {
         }
         node.report_machine(diverged_from, fault.is_some());
         let gate = guards.gate.as_ref();
-        let has_earlier = fault.is_some() && gate.is_some_and(|it| it.has_earlier_member(node));
-        guards.overflow.update(node, contacts, (fault.is_some(), has_earlier), now);
+        guards.overflow.update(node, fault.is_some());
         if let Some(gate) =
             gate.filter(|_| guards.comparison.as_ref().is_some_and(|it| it.is_in_doubt()))
         {

@@ -7,7 +7,7 @@ pub mod founder;
 pub mod full_disk;
 pub mod greetings;
 pub mod joining;
-pub mod long_log;
+mod long_log;
 pub mod moving;
 pub mod other_cluster;
 pub mod overflow;
@@ -18,6 +18,7 @@ pub mod removal;
 pub mod small_members;
 pub mod stalled_worker;
 mod survey;
+mod versions;
 pub mod witnesses;
 
 use std::io::{self, ErrorKind};
@@ -43,7 +44,6 @@ use founder::Founder;
 use full_disk::FullDisk;
 use greetings::Greetings;
 use joining::Joining;
-use long_log::LongLog;
 use moving::{Moving, hello};
 use other_cluster::OtherCluster;
 use promise::Promise;
@@ -52,6 +52,7 @@ use rebinding::Rebinding;
 use removal::{Finding, Removal};
 use small_members::Fitting;
 use stalled_worker::StalledWorker;
+use versions::Versions;
 use witnesses::Witnesses;
 
 /// The state machines that ask other nodes on the member's behalf.
@@ -67,11 +68,11 @@ pub struct Maintenance {
     fitting: Fitting,
     full_disk: FullDisk,
     greetings: Greetings,
-    long_log: LongLog,
     promotion: Promotion,
     rebinding: Rebinding,
     removal: Removal,
     stalled_worker: StalledWorker,
+    versions: Versions,
     witnesses: Witnesses,
 }
 
@@ -98,7 +99,7 @@ impl Maintenance {
             promotion: Promotion::new(inquiries.clone()),
             stalled_worker: StalledWorker::new(inquiries.clone()),
             greetings: Greetings::new(settings.timing.heartbeat),
-            long_log: LongLog::new(settings.log_bytes, inquiries.clone()),
+            versions: Versions::new(inquiries.clone()),
             rebinding: Rebinding::new(roster, inquiries.clone()),
             removal: Removal::new(settings, roster.listen, inquiries.clone()),
         }
@@ -139,7 +140,8 @@ impl<M: ThreadMachine> Member<M> {
         maintenance.promotion.update(node, contacts, now);
         maintenance.stalled_worker.update(node, contacts, now);
         maintenance.fitting.update(node, contacts, now);
-        maintenance.long_log.update(node, contacts, now);
+        long_log::update(node, self.settings.log_bytes);
+        maintenance.versions.update(node, contacts, now);
         maintenance.witnesses.update(node, contacts, now);
         maintenance.joining.update_record(node);
         maintenance.promise.update(node, now);

@@ -21,7 +21,7 @@ impl<M: ThreadMachine> Member<M> {
         }
         let is_contradicted = self.node.raft().contradicted_by().is_some();
         if !self.settings.starts_over || is_contradicted {
-            let why = if is_contradicted { CONTRADICTED } else { HALTED };
+            let why = &if is_contradicted { CONTRADICTED } else { HALTED }.into();
             self.commands.fail_all(why);
             self.reads.fail_all(why);
             return Ok(());

@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use coracle::Witnessing;
+use coracle::Status;
 use serde::Serialize;
 
 use super::diagnosis::Diagnosis;
 use super::warnings::Warning;
 
-/// The text and JSON form of [`Witnessing`].
+/// Its text and JSON form.
 #[derive(Clone, Copy, Serialize)]
 pub struct Copies {
     /// Whether the node votes without data.
@@ -18,13 +18,15 @@ pub struct Copies {
     least_copies: u8,
 }
 
-impl From<Witnessing> for Copies {
-    fn from(Witnessing { is_witness, copies, least_copies, .. }: Witnessing) -> Self {
-        Self { witness: is_witness, copies, least_copies }
-    }
-}
-
 impl Copies {
+    pub const fn of(status: &Status) -> Self {
+        Self {
+            witness: status.is_witness,
+            copies: status.copies,
+            least_copies: status.least_copies,
+        }
+    }
+
     /// Whether the node votes without data.
     pub const fn is_witness(&self) -> bool {
         self.witness

@@ -95,7 +95,7 @@ pub enum Diagnosis {
     CatchingUp,
     /// It has no data directory, unlike the others.
     NotStored,
-    /// Its version lacks safety fixes.
+    /// Its version is too old to share a cluster with this one.
     UnsafeVersion,
     /// One of its TLS certificates expires soon, or has expired.
     CertificateExpires {

@@ -1,11 +1,11 @@
 //! The members as one node knows them.
 
+use std::fmt;
 use std::net::SocketAddr;
 
 use coracle::message::AdminAnswer;
 use coracle::{Address, Change, Index, Member, MemberId, Members, NodeId, Outcome, Part};
 
-use super::Statuses;
 use crate::address::place;
 
 /// The members as one node knows them.
@@ -43,14 +43,10 @@ impl MemberList {
     /// for it.
     ///
     /// # Errors
-    /// A message with the remedy.
-    pub fn check_place(&self, id: NodeId, address: SocketAddr) -> Result<(), String> {
-        let mut places = self.places().into_iter();
-        places.find(|other| other.0 == id && other.1 != address).map_or(Ok(()), |(_, other)| {
-            Err(format!(
-                "node {id} is a member at {other}: start it there, or give this one another id"
-            ))
-        })
+    /// The other address.
+    pub fn check_place(&self, id: NodeId, address: SocketAddr) -> Result<(), Elsewhere> {
+        let other = self.places().into_iter().find(|it| it.0 == id && it.1 != address);
+        other.map_or(Ok(()), |(id, address)| Err(Elsewhere { id, address }))
     }
 
     /// Whether no change is under way.
@@ -92,6 +88,27 @@ impl MemberList {
     }
 }
 
+/// A node has the id of a member at another address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Elsewhere {
+    id: NodeId,
+    address: SocketAddr,
+}
+
+/// The alternate form does not add that nothing happened.
+impl fmt::Display for Elsewhere {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { id, address } = self;
+        write!(
+            f,
+            "node {id} is a member at {address}: start it there, or give this one another id"
+        )?;
+        if f.alternate() { Ok(()) } else { f.write_str("; nothing happened") }
+    }
+}
+
+impl std::error::Error for Elsewhere {}
+
 /// The list in an outcome, if it has one.
 pub fn member_list(outcome: &Outcome<'_>) -> Option<MemberList> {
     let Outcome::Admin(AdminAnswer::Members { version, is_committed, members }) = *outcome else {
@@ -101,26 +118,6 @@ pub fn member_list(outcome: &Outcome<'_>) -> Option<MemberList> {
     let members =
         if members.is_empty() { Vec::new() } else { Members::parse(members)?.iter().collect() };
     Some(MemberList { version, is_committed, members })
-}
-
-/// Checks that all members support witnesses, judging by their statuses, unless one is a witness already.
-pub fn check_knows_witnesses(list: &MemberList, told: &Statuses) -> Result<(), String> {
-    if list.members.iter().any(Member::is_witness) {
-        return Ok(());
-    }
-    for member in list.members.iter().filter(|it| it.member.has_incarnation()) {
-        let id = member.member.id;
-        let why = match told.get(&id) {
-            Some(status) if status.witness.is_some() => continue,
-            Some(_) => "runs an earlier version, which does not know witnesses: upgrade it first",
-            None => {
-                "does not answer, and may run an earlier version, which does not know witnesses: \
-                 start it first, or remove it"
-            }
-        };
-        return Err(format!("node {id} {why}"));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use coracle::{Epoch, Health, Member, NodeId, Part, Status, Term};
+use coracle::{Epoch, Member, NodeId, Part, Status, Term};
 use serde::{Serialize, Serializer};
 
 use super::MemberList;
@@ -101,10 +101,6 @@ impl Listing {
         self.list.members.iter().any(|member| member.member.id == id)
     }
 
-    fn health_of(&self, id: NodeId) -> Option<Health> {
-        self.told.get(&id)?.health
-    }
-
     fn form(&self) -> Form {
         let MemberList { version, is_committed: committed, .. } = self.list;
         let members = self.list.members.iter().map(|member| self.form_of(member)).collect();
@@ -112,7 +108,7 @@ impl Listing {
     }
 
     fn form_of(&self, member: &Member) -> MemberForm {
-        let told = self.health_of(member.member.id);
+        let told = self.told.get(&member.member.id);
         MemberForm {
             id: member.member.id.0,
             name: self.names.get(&member.member.id).cloned(),
@@ -124,8 +120,8 @@ impl Listing {
             log_entries: member.sizes.log.slots(),
             address: place(&member.address).map(|address| address.to_string()),
             witness: member.is_witness(),
-            stored: told.map(|health| health.is_durable),
-            key: told.map(|health| health.key),
+            stored: told.map(|status| status.is_durable),
+            key: told.map(|status| status.key),
             answers: (self.is_asked && place(&member.address).is_some()).then(|| {
                 self.told.get(&member.member.id).is_some_and(|it| it.member == member.member)
             }),
@@ -148,9 +144,9 @@ impl fmt::Display for Listing {
         let state = if committed { "committed" } else { "not committed yet" };
         write!(f, "version {version}, {state}")?;
         // Storing nothing is only remarkable if other members store their state.
-        let mut told = self.told.values().filter_map(|status| status.health);
-        let is_durable = told.clone().any(|health| health.is_durable);
-        let is_sealed = told.any(|health| health.key != 0);
+        let mut told = self.told.values();
+        let is_durable = told.clone().any(|status| status.is_durable);
+        let is_sealed = told.any(|status| status.key != 0);
         for MemberForm { id, incarnation, part, address, witness, stored, key, answers, .. } in
             members
         {

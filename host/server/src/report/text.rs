@@ -23,7 +23,7 @@ impl fmt::Display for Form {
         let name = Beside(self.name.as_ref());
         writeln!(f, "node          {id}{name}, incarnation {incarnation}")?;
         writeln!(f, "epoch         {epoch}")?;
-        let is_witness = self.copies.is_some_and(|copies| copies.is_witness());
+        let is_witness = self.copies.is_witness();
         let witness = if is_witness { ", a witness: it votes, and holds no data" } else { "" };
         let candidate =
             if self.is_first_candidate { ", a candidate without a majority" } else { "" };
@@ -41,21 +41,16 @@ impl fmt::Display for Form {
                 )?;
             }
             None => {
-                let health = self.health.as_ref();
-                let since = health.map_or_else(String::new, |it| {
-                    format!(", for {}", Span(it.leaderless_for / 1000 * 1000))
-                });
-                writeln!(f, "leader        not known{since}")?;
+                let since = Span(self.health.leaderless_for / 1000 * 1000);
+                writeln!(f, "leader        not known, for {since}")?;
             }
         }
-        if let Some(health) = &self.health {
-            health.fmt(f)?;
-            if health.key != 0 {
-                writeln!(f, "datagrams     sealed with key {}", health.key)?;
-            }
-            if let Some(refusals) = health.refused_certificates {
-                writeln!(f, "refused       {refusals}")?;
-            }
+        self.health.fmt(f)?;
+        if self.health.key != 0 {
+            writeln!(f, "datagrams     sealed with key {}", self.health.key)?;
+        }
+        if let Some(refusals) = self.health.refused_certificates {
+            writeln!(f, "refused       {refusals}")?;
         }
         let Self { commit, applied, durable, .. } = self;
         writeln!(f, "entries       committed {commit}, applied {applied}, durable {durable}")?;
@@ -63,9 +58,7 @@ impl fmt::Display for Form {
         if let Some(Upgrade { level, known_level, .. }) = self.upgrade {
             writeln!(f, "level         {level} of {known_level}")?;
         }
-        if let Some(copies) = self.copies {
-            copies.fmt(f)?;
-        }
+        self.copies.fmt(f)?;
         let Self { members, expected, answered, .. } = self;
         let members = match members {
             0 if is_witness => "not known to a witness".to_owned(),

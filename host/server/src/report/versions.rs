@@ -6,7 +6,7 @@ use std::fmt;
 use coracle::{NodeId, Status, Version};
 
 /// The versions of some members. `Display` groups them, the newest first:
-/// `0.1.1 on nodes 1 and 2; 0.1.0 build 3 on node 3`.
+/// `0.2.0 on nodes 1 and 2; 0.1.3 on node 3`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Versions(BTreeMap<NodeId, Version>);
 
@@ -19,7 +19,7 @@ impl Versions {
 
     /// The versions that these statuses report.
     pub fn of<'a>(statuses: impl IntoIterator<Item = &'a Status>) -> Self {
-        Self(statuses.into_iter().map(|status| (status.member.id, status.version())).collect())
+        Self(statuses.into_iter().map(|status| (status.member.id, status.version)).collect())
     }
 
     /// Whether no version is known.
@@ -35,7 +35,7 @@ impl Versions {
 
     /// Adds a node's own version, unless there is none to compare it with.
     pub(super) fn beside(&self, own: &Status) -> Self {
-        let own = (!self.is_empty()).then_some((own.member.id, own.version()));
+        let own = (!self.is_empty()).then_some((own.member.id, own.version));
         Self(self.iter().chain(own).collect())
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use coracle::{Condition, Crowding, Health, NodeId, StaleCredentials, Status, Ticks, Upgrade};
+use coracle::{Condition, Crowding, NodeId, StaleCredentials, Status, Ticks, Upgrade, Version};
 use serde::Serialize;
 
 use super::copies::Copies;
@@ -50,31 +50,40 @@ impl Warning {
     }
 }
 
-/// The warnings for a status. Older nodes send nothing to warn of.
+/// The warnings for a status.
 pub fn of(status: &Status) -> Vec<Warning> {
-    let Some(health) = status.health else { return Vec::new() };
     // Nodes without a cluster, and those whose cluster is lost, have a condition of their own.
     let is_member = matches!(status.condition, Condition::CatchingUp | Condition::Ready);
-    let leaderless = (status.leader.is_none() && is_member).then_some(health.leaderless_for.0);
+    let leaderless = (status.leader.is_none() && is_member).then_some(status.leaderless_for.0);
     let late = status.upgrade.and_then(old_member);
-    let copies = status.witness.and_then(|witness| Copies::from(witness).warning());
+    let copies = Copies::of(status).warning();
     // A discarded snapshot counts as one that found no space.
     let is_mistaken =
-        |warning: &Warning| health.has_bad_snapshot && warning.diagnosis() == Diagnosis::DiskFull;
-    let warnings = disk(&health)
+        |warning: &Warning| status.has_bad_snapshot && warning.diagnosis() == Diagnosis::DiskFull;
+    let warnings = disk(status)
         .filter(|warning| !is_mistaken(warning))
         .into_iter()
-        .chain(leaderless.and_then(|span| no_leader(span, health.outsiders.other_key)));
-    let warnings = warnings.chain(copies).chain(late).chain(status.crowding.and_then(no_room));
+        .chain(leaderless.and_then(|span| no_leader(span, status.outsiders.other_key)));
+    let warnings = warnings.chain(copies).chain(late).chain(no_room(status.crowding));
     let alarms = [
-        health.other_cluster.map(other_cluster),
-        status.contradicted_by().map(contradicted).or(health.rolled_back.map(rolled_back)),
-        health.diverged_from.map(diverged),
-        health.has_bad_snapshot.then(bad_snapshot),
-        health.apply_stalled_for.map(apply_stalled),
+        status.other_cluster.map(other_cluster),
+        status.contradicted_by().map(contradicted).or(status.rolled_back.map(rolled_back)),
+        status.diverged_from.map(diverged),
+        status.has_bad_snapshot.then(bad_snapshot),
+        status.apply_stalled_for.map(apply_stalled),
     ];
-    let warnings = warnings.chain(stale_credentials(health.stale)).chain(spare_keys(&health));
+    let warnings = warnings.chain(stale_credentials(status.stale)).chain(spare_keys(status));
     warnings.chain(alarms.into_iter().flatten()).collect()
+}
+
+/// Continues a sentence that begins with the name of a node which runs this version.
+#[must_use]
+pub fn outdated(version: Version) -> String {
+    format!(
+        "runs coracle {version}, and {} supports only {} or later beside it: upgrade that node now",
+        Version::CURRENT,
+        Version::OLDEST_SUPPORTED
+    )
 }
 
 pub(crate) fn other_cluster(id: NodeId) -> Warning {
@@ -143,15 +152,15 @@ fn stale_credentials(stale: StaleCredentials) -> Option<Warning> {
     (!names.is_empty()).then_some(Warning::new(Diagnosis::StaleCredentials, text))
 }
 
-fn spare_keys(health: &Health) -> Option<Warning> {
+fn spare_keys(status: &Status) -> Option<Warning> {
     let describe = |name| match name {
         0 => "unsealed datagrams".to_owned(),
         _ => format!("key {name}"),
     };
-    let spare: Vec<_> = health.spare_keys?.names().map(describe).collect();
+    let spare: Vec<_> = status.spare_keys?.names().map(describe).collect();
     let text = format!(
         "it uses {}, and also accepts {}: a key rotation is unfinished",
-        describe(health.key),
+        describe(status.key),
         spare.join(" and ")
     );
     (!spare.is_empty()).then_some(Warning::new(Diagnosis::SpareKeys, text))
@@ -176,13 +185,13 @@ pub(crate) fn old_member(Upgrade { level, waits_for, .. }: Upgrade) -> Option<Wa
     Some(Warning::new(Diagnosis::OldMember, text))
 }
 
-fn disk(health: &Health) -> Option<Warning> {
-    let span = health.unwritten_for.0;
-    let (diagnosis, what) = match (health.is_full, span) {
+fn disk(status: &Status) -> Option<Warning> {
+    let span = status.unwritten_for.0;
+    let (diagnosis, what) = match (status.is_full, span) {
         (true, ..SLOW) => {
-            let span = Some(health.full_for.0).filter(|span| *span > 0);
+            let span = Some(status.full_for.0).filter(|span| *span > 0);
             let since = span.map_or_else(String::new, |span| format!(", for {}", rounded(span)));
-            let full = match health.is_durable {
+            let full = match status.is_durable {
                 true => "the disk is full",
                 false => "the state does not fit the memory for snapshots",
             };
@@ -250,19 +259,18 @@ mod tests {
     use super::*;
     use crate::report::tests::status;
 
-    fn told(change: impl FnOnce(&mut Status, &mut Health)) -> Vec<(&'static str, String)> {
-        let (mut status, mut health) = (status(), Health::default());
-        health.is_durable = true;
-        change(&mut status, &mut health);
-        let warnings = of(&Status { health: Some(health), ..status });
+    fn told(change: impl FnOnce(&mut Status)) -> Vec<(&'static str, String)> {
+        let mut status = Status { is_durable: true, ..status() };
+        change(&mut status);
+        let warnings = of(&status);
         warnings.into_iter().map(|it| (it.kind, it.text)).collect()
     }
 
     #[test]
     fn a_disk_is_slow_then_hangs_and_one_without_room_is_full() {
         let disk = |is_full, span| {
-            let told = told(|_, health| {
-                (health.is_full, health.unwritten_for) = (is_full, Ticks(span));
+            let told = told(|status| {
+                (status.is_full, status.unwritten_for) = (is_full, Ticks(span));
             });
             told.into_iter()
                 .next()
@@ -274,7 +282,7 @@ mod tests {
         let hangs = "the disk hangs: it has finished no write for 12.5s";
         assert_eq!(disk(false, 12_500_000), Some(("disk_hangs", hangs.to_owned())));
         assert_eq!(disk(true, 0), Some(("disk_full", "the disk is full: the".to_owned())));
-        let told = told(|_, health| (health.is_full, health.full_for) = (true, Ticks(7_000_100)));
+        let told = told(|status| (status.is_full, status.full_for) = (true, Ticks(7_000_100)));
         assert!(told[0].1.starts_with("the disk is full, for 7s: the node accepts no"), "{told:?}");
         let both = "the disk hangs or is full: it has finished no write for 2s";
         assert_eq!(disk(true, 2_000_000), Some(("disk_hangs", both.to_owned())));
@@ -299,9 +307,9 @@ mod tests {
     #[test]
     fn a_leader_without_room_names_who_waits() {
         let mut crowding = Crowding::default();
-        assert!(told(|status, _| status.crowding = Some(crowding)).is_empty());
+        assert!(told(|status| status.crowding = crowding).is_empty());
         crowding.last = Some(MemberId { id: NodeId(3), ..MemberId::default() });
-        let told = told(|status, _| status.crowding = Some(crowding));
+        let told = told(|status| status.crowding = crowding);
         let [(kind, text)] = &told[..] else { panic!("one warning: {told:?}") };
         assert!(Warning::kinds().contains(kind));
         assert!(text.starts_with("node 3 has come back without its data"), "{text}");
@@ -312,7 +320,7 @@ mod tests {
         let waiting = |waits_for| {
             let mut upgrade = Upgrade::default();
             (upgrade.level, upgrade.known, upgrade.waits_for) = (1, 2, waits_for);
-            told(|status, _| status.upgrade = Some(upgrade))
+            told(|status| status.upgrade = Some(upgrade))
         };
         assert!(waiting(None).is_empty());
         let [(kind, text)] = &waiting(Some(NodeId(3)))[..] else { panic!("one warning") };
@@ -326,9 +334,9 @@ mod tests {
     #[test]
     fn a_member_without_a_leader_says_since_when() {
         let leaderless = |leader, condition, span| {
-            told(|status, health| {
+            told(|status| {
                 (status.leader, status.condition) = (leader, condition);
-                health.leaderless_for = Ticks(span);
+                status.leaderless_for = Ticks(span);
             })
         };
         let told = leaderless(None, Condition::Ready, 5_200_000);

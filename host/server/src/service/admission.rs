@@ -4,7 +4,7 @@
 //! asked them about it. A refusal goes through the log, so that it is final and its reason reaches
 //! the client: the command is then logged too, and every member skips it.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use coracle::NodeId;
 
@@ -17,8 +17,6 @@ use crate::guards::hash::hash_bytes;
 pub struct Admission {
     /// The other members that apply commands, once the gate has looked.
     pub others: Option<Vec<NodeId>>,
-    /// Those that have left version 0.1.0, although the log does not say so yet.
-    pub upgraded: BTreeSet<NodeId>,
     /// Whether every verdict in the log has been applied.
     pub is_settled: bool,
     /// The commands to check, each with the hash of its bytes.
@@ -40,13 +38,6 @@ impl Admission {
         self.others.iter().flatten().all(|id| ledger.builds.get(id) == Some(&build))
     }
 
-    /// The members that run version 0.1.0, as far as is known.
-    pub fn earlier<'a>(&'a self, ledger: &'a Ledger) -> impl Iterator<Item = NodeId> {
-        let is_member = |id: &NodeId| self.others.as_ref().is_none_or(|it| it.contains(id));
-        let earlier = ledger.builds.iter().filter(|(_, build)| build.is_earlier());
-        earlier.map(|(id, _)| *id).filter(move |id| is_member(id) && !self.upgraded.contains(id))
-    }
-
     /// Starts to check a command, unless that has been done.
     pub fn check(&mut self, id: u64, bytes: &[u8]) -> &Check {
         self.checks.entry(id).or_insert_with(|| {
@@ -66,14 +57,11 @@ impl Admission {
         if !self.is_settled {
             return false;
         }
-        let is_current = |id| ledger.builds.get(id).is_some_and(|build| !build.is_earlier());
         let subject = match ledger.refusal_of(shape, bytes) {
             logged if logged.map(|(_, why)| why) == refusal.as_deref() => return true,
             Some((subject, _)) => subject,
             None if !ledger.is_known(shape) => Subject::Shape(shape),
-            None if self.others.iter().flatten().all(is_current) => Subject::Command(id),
-            // No verdict that version 0.1.0 knows can refuse it, so it stays out of the log.
-            None => return true,
+            None => Subject::Command(id),
         };
         self.verdict.get_or_insert(match ledger.in_the_way_of(subject) {
             Some(subject) => Verdict { subject, refusal: None },

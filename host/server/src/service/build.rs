@@ -23,11 +23,6 @@ impl Build {
         Self(VERSION_MARK << HASH_BITS | mix(*PROGRAM, service) >> (64 - HASH_BITS))
     }
 
-    /// Whether it has version 0.1.0, whose builds are hashes of 64 bits.
-    pub const fn is_earlier(self) -> bool {
-        self.0 >> HASH_BITS != VERSION_MARK
-    }
-
     pub const fn stamp(self) -> Stamp {
         let [a, b, c, d, ..] = self.0.to_le_bytes();
         [a, b, c, d]
@@ -80,6 +75,7 @@ fn hash_file(file: File) -> io::Result<u64> {
     Ok(mix(length, hasher.finalize().into()))
 }
 
+/// Members of 0.1.3 take a build without this mark for one of 0.1.0.
 const VERSION_MARK: u64 = 0xc07a_c1e2;
 const HASH_BITS: u32 = 32;
 const BUFFER_BYTES: usize = 256 << 10;

@@ -1,7 +1,7 @@
 //! MessagePack with names, and the checks that nothing is lost in it.
 //!
-//! A command or a state is followed by its writer's [`Notes`], which version 0.1.0 neither writes nor
-//! reads. MessagePack has one `nil`, so a `Some` around it is marked by the unused byte `0xc1`.
+//! A command or a state is followed by its writer's [`Notes`]. MessagePack has one `nil`, so a
+//! `Some` around it is marked by the unused byte `0xc1`.
 
 mod census;
 mod defaults;
@@ -36,7 +36,7 @@ use crate::guards::fault::caught;
 use crate::guards::hash::mix;
 use crate::guards::probe::append;
 use item::{Head, Item};
-pub use loss::{Findings, Lost};
+pub use loss::{Findings, Loss, Lost};
 use names::Cursor;
 use writer::Writer;
 
@@ -44,8 +44,6 @@ use writer::Writer;
 pub struct Encoded<T> {
     pub bytes: Vec<u8>,
     pub shape: u64,
-    /// Whether version 0.1.0 cannot read it.
-    pub has_marks: bool,
     pub decoded: T,
     /// The places whose scalars read back differently.
     pub changed: BTreeSet<String>,
@@ -66,7 +64,7 @@ struct Notes {
     fingerprint: u64,
     /// Where the [`names`] are.
     names: Range<usize>,
-    /// Version 0.1.1 writes none, and ignores it.
+    /// Data of 0.1.1 has none.
     writer: Option<Stamp>,
 }
 
@@ -133,7 +131,7 @@ fn annotate<T: Serialize + DeserializeOwned>(
     root: &'static str,
     stamp: Stamp,
 ) -> Result<Encoded<T>, String> {
-    let Writer { mut bytes, names, has_marks, .. } = writer;
+    let Writer { mut bytes, names, .. } = writer;
     bytes.shrink_to_fit();
     let decoded = Item::first(&bytes)
         .and_then(|whole| decode_at(root, whole))
@@ -160,7 +158,7 @@ fn annotate<T: Serialize + DeserializeOwned>(
             return Err(format!("{ANOTHER_VALUE}{culprit}"));
         }
     }
-    Ok(Encoded { bytes, shape: written.shape, has_marks, decoded, changed })
+    Ok(Encoded { bytes, shape: written.shape, decoded, changed })
 }
 
 /// Whether a record has read back as another variant of its enum. serde writes `untagged` variants
@@ -171,26 +169,14 @@ fn is_other_variant<T>(original: &T, copy: &T, bytes: &[u8]) -> bool {
         && !type_name::<T>().starts_with("alloc::borrow::Cow<")
 }
 
-/// Encodes a response. One with marks follows a copy without them, for clients of version 0.1.0.
 pub fn encode_response(value: &impl Serialize) -> Result<Vec<u8>, String> {
-    let writer = Writer::default().write(value)?;
-    if !writer.has_marks {
-        return Ok(writer.bytes);
-    }
-    Ok([encode_without_marks(value)?, writer.bytes].concat())
+    Ok(Writer::default().write(value)?.bytes)
 }
 
+/// Members of 0.1.3, and their snapshots, have a response with marks behind a copy without them.
 pub fn decode_response<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let marked = &bytes[Item::first(bytes)?.bytes.len()..];
     decode(if marked.is_empty() { bytes } else { marked })
-}
-
-/// Encodes as version 0.1.0 does.
-fn encode_without_marks(value: &impl Serialize) -> Result<Vec<u8>, String> {
-    let mut serializer =
-        rmp_serde::Serializer::new(Vec::new()).with_struct_map().with_human_readable();
-    value.serialize(&mut serializer).map_err(|error| error.to_string())?;
-    Ok(serializer.into_inner())
 }
 
 /// Decodes a value, and ignores what its type has no place for.
@@ -223,14 +209,9 @@ impl<'a> Document<'a> {
         Ok(Self { bytes, length, has_marks, notes })
     }
 
-    /// Whether version 0.1.0 wrote it.
-    pub const fn is_earlier(&self) -> bool {
-        self.notes.is_none()
-    }
-
-    /// Whether version 0.1.0 cannot read it.
-    pub const fn has_marks(&self) -> bool {
-        self.has_marks
+    /// Whether its writer has added notes, as all but 0.1.0 do.
+    pub const fn has_notes(&self) -> bool {
+        self.notes.is_some()
     }
 
     /// Decodes the value, and finds how that differs from what was written.

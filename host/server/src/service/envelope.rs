@@ -8,7 +8,7 @@ use super::build::Build;
 use super::ledger::{Subject, Verdict};
 use super::{Service, encoding, warnings};
 use crate::failure::Failure;
-use crate::failure::reason::Opening;
+use crate::failure::Reason;
 
 /// A command of a [`Replica`](super::Replica).
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub enum Content<'a> {
         #[serde(borrow)]
         refusal: Option<&'a str>,
     },
-    /// The same for the commands whose bytes have this hash. Version 0.1.0 cannot decode it.
+    /// The same for the commands whose bytes have this hash.
     CommandVerdict {
         id: u64,
         #[serde(borrow)]
@@ -51,7 +51,7 @@ pub enum Reply {
     Applied(#[serde(with = "serde_bytes")] Vec<u8>),
     /// The command was applied, but its response cannot be encoded.
     Unencodable(String),
-    /// The command was not applied.
+    /// The command was not applied, because a member does not understand it.
     Refused(String),
 }
 
@@ -76,7 +76,8 @@ pub fn wrap<S: Service, T>(
 ) -> Result<T, Failure> {
     let stamp = Build::of::<S>().stamp();
     let encoded = encoding::encode(command, encoding::COMMAND, stamp).map_err(|why| {
-        Failure::Refused(format!("{}, because {why}", Opening::CommandCannotBeSent))
+        let why = format!("the command cannot be sent, because {why}");
+        Failure::Refused(Reason::Unencodable.because(why))
     })?;
     warnings::of_changes::<S>(&encoded.changed);
     let shape = encoded.shape.to_le_bytes();
@@ -89,14 +90,16 @@ impl Reply {
     }
 
     pub(crate) fn response<S: Service>(self) -> Result<S::Response, Failure> {
-        let lost =
-            |verb, why| Failure::Unknown(format!("{} {verb}: {why}", Opening::ResponseCannotBe));
+        let lost = |verb, why| {
+            let why = format!("the command took effect, but its response cannot be {verb}: {why}");
+            Failure::Unknown(Reason::BadResponse.because(why))
+        };
         match self {
             Self::Applied(bytes) => {
                 encoding::decode_response(&bytes).map_err(|why| lost("decoded", why))
             }
             Self::Unencodable(why) => Err(lost("encoded", why)),
-            Self::Refused(why) => Err(Failure::Refused(why)),
+            Self::Refused(why) => Err(Failure::Refused(Reason::NotUnderstood.because(why))),
         }
     }
 }

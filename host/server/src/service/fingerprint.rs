@@ -17,7 +17,7 @@ use crate::guards::probe::Outline;
 pub struct Fingerprint {
     /// Depends on all data, but not on the order of a map's entries.
     pub digest: u64,
-    /// Depends on the fields, variants and kinds of values that occur. Version 0.1.0 admits commands by it.
+    /// Depends on the fields, variants and kinds of values that occur.
     pub shape: u64,
     /// Depends on the names of the structs, which tell some `untagged` variants apart. It is not
     /// stored.

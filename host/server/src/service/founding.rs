@@ -55,5 +55,5 @@ fn has_commands_before<S: Service>(node: &HostNode<Replica<S>>, term: Term) -> b
     earlier.any(|entry| entry.kind == EntryKind::Command)
 }
 
-/// The marker lifts the refusal of this shape, which does nothing in earlier versions.
+/// The marker lifts the refusal of this shape, which no command has.
 pub const MARKER: u64 = u64::from_le_bytes(*b"founding");

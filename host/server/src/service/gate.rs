@@ -1,6 +1,6 @@
 //! Asks the members with another build whether they understand a service's command, and logs refusals.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -9,14 +9,12 @@ use std::task::Poll;
 use coracle::{Condition, Index, LongReadiness, NodeId, Part, RoleName, Term, Ticks, Timing};
 use log::{debug, warn};
 
-use super::build::Build;
 use super::founding::Founding;
-use super::samples::{self, CHECKS, PART_BYTES, Samples};
-use super::{Check, Content, Document, Envelope, Replica, Service, needs_marks};
+use super::samples::{self, CHECKS, Samples};
+use super::{Check, Content, Envelope, Replica, Service};
 use crate::failure::Failure;
-use crate::failure::reason::Opening;
 use crate::guards::hash::hash_bytes;
-use crate::guards::probe::{FORMAT, Probe, Probed, Sampled, append};
+use crate::guards::probe::{Sampled, append};
 use crate::handle::pending::Pending;
 use crate::handle::request::{Ending, Request};
 use crate::handle::submission::{Kind, Submission};
@@ -32,9 +30,6 @@ struct ServiceGate {
     replayed_at: Option<Index>,
     /// The command that tells the cluster this member's build.
     announcement: Task<()>,
-    /// Asks members for their formats, and has each with the build that was logged then.
-    census: Task<Vec<(NodeId, Version)>>,
-    versions: BTreeMap<NodeId, Version>,
     /// The term in which this member leads, and the last entry that may be a verdict.
     office: Option<(Term, Index)>,
     running: Vec<Running>,
@@ -43,8 +38,6 @@ struct ServiceGate {
     samples: Samples,
     founding: Founding,
 }
-
-type Version = (Option<Build>, u8);
 
 struct Running {
     id: u64,
@@ -60,8 +53,6 @@ pub fn open<S: Service>(inquiries: Inquiries, timing: Timing) -> Box<dyn Gate<Re
         down_after: timing.election_min.max(BRIEFLY),
         replayed_at: None,
         announcement: Task::NONE,
-        census: Task::NONE,
-        versions: BTreeMap::new(),
         office: None,
         running: Vec::new(),
         expiries: VecDeque::new(),
@@ -79,7 +70,6 @@ impl<S: Service> Gate<Replica<S>> for ServiceGate {
     ) -> Option<Action<Replica<S>>> {
         let is_founding = self.founding.update(node);
         let has_settled = self.observe(node);
-        self.take_census(node, contacts);
         self.start_checks(node, contacts);
         let has_results = self.finish_checks(node.machine(), now);
         if self.log_verdict(node) || has_results || has_settled || is_founding {
@@ -104,7 +94,7 @@ impl<S: Service> Gate<Replica<S>> for ServiceGate {
     fn on_sample(&mut self, checksum: u32, length: usize, offset: usize, part: &[u8]) -> Sampled {
         self.samples.add((checksum, length), offset, part, |bytes| {
             Replica::<S>::understands(bytes)
-                .map_or_else(|why| Sampled::Fails(shorten(why)), |_| Sampled::Decodes)
+                .map_or_else(|why| Sampled::Fails(shorten(why)), |()| Sampled::Decodes)
         })
     }
 
@@ -113,10 +103,6 @@ impl<S: Service> Gate<Replica<S>> for ServiceGate {
         let differs =
             |id: &NodeId| replica.ledger().builds.get(id).is_some_and(|it| *it != replica.build());
         replica.admission().others.iter().flatten().copied().filter(differs).collect()
-    }
-
-    fn has_earlier_member(&self, node: &HostNode<Replica<S>>) -> bool {
-        node.machine().admission().earlier(node.machine().ledger()).next().is_some()
     }
 
     fn doubt_digests(&self, node: &HostNode<Replica<S>>) {
@@ -173,79 +159,14 @@ impl ServiceGate {
         Some(Action::Submit(Request::Submit(submission, Box::new(done))))
     }
 
-    /// Asks for the formats of other builds: a leader for its checks, and any member while its
-    /// snapshots fail, since a full log takes no announcements.
-    fn take_census<S: Service>(&mut self, node: &HostNode<Replica<S>>, contacts: &Contacts) {
-        let (replica, mut admission) = (node.machine(), node.machine().admission());
-        for (id, version @ (_, format)) in self.census.poll().into_iter().flatten() {
-            self.versions.insert(id, version);
-            if format >= 2 && admission.earlier(replica.ledger()).any(|earlier| earlier == id) {
-                admission.upgraded.insert(id);
-            }
-        }
-        let (builds, is_failing) =
-            (&replica.ledger().builds, replica.faults().snapshot.get().is_some());
-        if self.census.is_running() || self.office.is_none() && !is_failing {
-            return;
-        }
-        let is_open = |member: &coracle::Member| {
-            let id = member.member.id;
-            let is_other = builds.get(&id).is_some_and(|build| *build != replica.build());
-            is_other && self.format_of(id, replica).is_none()
-                || is_failing && admission.earlier(replica.ledger()).any(|earlier| earlier == id)
-        };
-        let members = contacts.others(node, is_open);
-        if members.is_empty() {
-            return;
-        }
-        let inquiries = self.inquiries.clone();
-        let ask = |(id, at): (NodeId, SocketAddr)| {
-            (id, builds.get(&id).copied(), inquiries.probe::<u8>(&[at], Probe::Format, BRIEFLY))
-        };
-        let asked: Vec<_> = members.into_iter().map(ask).collect();
-        self.census = Task::new(async move {
-            let mut versions = Vec::new();
-            for (id, build, answer) in asked {
-                match answer.await {
-                    Probed::Answer(format) => versions.push((id, (build, format))),
-                    Probed::Unsupported => versions.push((id, (build, 1))),
-                    Probed::Silent => {}
-                }
-            }
-            inquiries.sleep(if is_failing { BRIEFLY } else { PAUSE }).await;
-            versions
-        });
-    }
-
-    /// The format of a member, if it has told that since it announced its build.
-    fn format_of<S: Service>(&self, id: NodeId, replica: &Replica<S>) -> Option<u8> {
-        let build = replica.ledger().builds.get(&id).copied();
-        if build == Some(replica.build()) {
-            return Some(FORMAT);
-        }
-        self.versions.get(&id).filter(|(told_by, _)| *told_by == build).map(|(_, format)| *format)
-    }
-
     fn start_checks<S: Service>(&mut self, node: &HostNode<Replica<S>>, contacts: &Contacts) {
         let replica = node.machine();
-        if replica.admission().wanted.is_empty() {
-            return;
-        }
-        // Versions up to 0.1.1 collect the parts of one command at a time.
-        let is_current =
-            |(id, _): &(NodeId, SocketAddr)| self.format_of(*id, replica) >= Some(FORMAT);
-        let collects_many = contacts.others(node, |it| !it.is_witness() && !self.is_down(node, it));
-        let collects_many = collects_many.iter().all(is_current);
-        let parts_of = |command: &[u8]| match command.len() > PART_BYTES && !collects_many {
-            true => CHECKS,
-            false => samples::in_flight(command),
-        };
         loop {
             let free = CHECKS - self.running.iter().map(|it| it.parts).sum::<usize>();
-            let fits = |(_, command): &mut (u64, Vec<u8>)| parts_of(command) <= free;
+            let fits = |(_, command): &mut (u64, Vec<u8>)| samples::in_flight(command) <= free;
             let wanted = replica.admission().wanted.pop_front_if(fits);
             let Some((id, command)) = wanted else { return };
-            let parts = parts_of(&command);
+            let parts = samples::in_flight(&command);
             let (survey, inquiries) =
                 (self.survey(node, contacts, &command), self.inquiries.clone());
             let task = Task::new(async move {
@@ -272,30 +193,13 @@ impl ServiceGate {
     ) -> Result<Survey, String> {
         let (raft, replica) = (node.raft(), node.machine());
         let (own, ledger) = (raft.member().id, replica.ledger());
-        let changed =
-            Replica::<S>::understands(command).map_err(|why| unknown_to(own, &shorten(why)))?;
-        let has_marks = Document::parse(command)?.has_marks();
-        if let Some(id) = replica.admission().earlier(ledger).find(|id| has_marks && *id != own) {
-            return Err(unknown_to(id, &needs_marks(id)));
-        }
+        Replica::<S>::understands(command).map_err(|why| unknown_to(own, &shorten(why)))?;
         let members = &raft.configuration().members;
         let differs = |it: &coracle::Member| {
             let id = it.member.id;
             !it.is_witness() && id != own && ledger.builds.get(&id) != Some(&replica.build())
         };
         let is_down = |member: &coracle::Member| self.is_down(node, member);
-        // Version 0.1.1 stops at a scalar that changes. One that runs says so itself, and one that
-        // has been down since this member took office has not told its version.
-        let is_strict = |it: &&coracle::Member| {
-            let id = it.member.id;
-            let is_first_version = ledger.builds.get(&id).is_some_and(|build| build.is_earlier());
-            let format = self.format_of(id, replica);
-            differs(it) && is_down(it) && format.map_or(!is_first_version, |format| format == 2)
-        };
-        if let Some((place, strict)) = changed.zip(members.iter().find(is_strict)) {
-            let why = shorten(format!("a value in `{place}` would change"));
-            return Err(unknown_to(strict.member.id, &why));
-        }
         let has_majority = [Part::is_in_new_half, Part::is_in_old_half].into_iter().all(|half| {
             let voters = members.iter().filter(|it| half(it.part));
             let skipped = voters.clone().filter(|it| differs(it) && is_down(it)).count();
@@ -383,7 +287,7 @@ impl Survey {
 }
 
 fn unknown_to(id: NodeId, why: &str) -> String {
-    format!("node {id} {} ({why}): upgrade all members first", Opening::UnknownCommand)
+    format!("node {id} does not know this command ({why}): upgrade all members first")
 }
 
 /// A reason must fit a datagram.

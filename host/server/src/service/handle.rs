@@ -189,5 +189,5 @@ impl<S: Service> fmt::Debug for ServiceHandle<S> {
 }
 
 fn panicked(why: String) -> Failure {
-    Failure::Refused(format!("the read has panicked: {why}"))
+    Failure::refused(format!("the read has panicked: {why}"))
 }

@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 use super::build::Build;
 use crate::guards::hash::hash_bytes;
 
-/// Members of version 0.1.0 keep it too, and must arrive at the same.
+/// Every member keeps it, and must arrive at the same.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Ledger {
     pub builds: BTreeMap<NodeId, Build>,
     /// The shapes that were applied, each with its first command if that was short.
     known: BTreeMap<u64, Option<Vec<u8>>>,
     refused_shapes: Refusals,
-    /// Version 0.1.0 lacks these, so a snapshot stores them apart.
+    /// A snapshot stores these apart.
     #[serde(skip)]
     pub refused_commands: Refusals,
 }
@@ -25,7 +25,7 @@ pub type Refusals = BTreeMap<u64, String>;
 /// The commands that a verdict is about.
 #[derive(Clone, Copy)]
 pub enum Subject {
-    /// All with this shape. Version 0.1.0 knows only these verdicts, and only for unused shapes.
+    /// All with this shape, which no applied command has had.
     Shape(u64),
     /// Those whose bytes have this hash.
     Command(u64),

@@ -74,7 +74,7 @@ impl<S: Service> Remote<S> {
         let job = move |session: &mut Session| promise.keep(session.submit::<S>(&command));
         match self.jobs.send(Box::new(job)) {
             Ok(()) => pending,
-            Err(_) => Pending::ready(Err(Failure::Refused("the client has panicked".to_owned()))),
+            Err(_) => Pending::ready(Err(Failure::refused("the client has panicked"))),
         }
     }
 }

@@ -4,9 +4,9 @@ use std::cell::{Cell, RefCell, RefMut};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use coracle::internal::SnapshotKind;
+use coracle::internal::{Offload, SnapshotKind};
 use coracle::{
-    BadSnapshot, EntryId, Era, Full, Incarnation, Index, NodeId, Sink, Source, StateMachine, Ticks,
+    BadSnapshot, EntryId, Era, Full, Incarnation, Index, Sink, Source, StateMachine, Ticks,
 };
 use coracle_disk::Later;
 use log::{error, warn};
@@ -15,11 +15,11 @@ use super::admission::Admission;
 use super::backend::Backend;
 use super::build::Build;
 use super::digester::Digester;
-use super::encoding::{self, COMMAND, Document, Findings, Lost, STATE};
+use super::encoding::{self, COMMAND, Document, STATE};
 use super::envelope::{Content, Envelope, Reply};
 use super::ledger::{Ledger, Subject};
 use super::pipeline::Pipeline;
-use super::{Service, founding, reading, warnings};
+use super::{Service, founding, legacy, reading, warnings};
 use crate::guards::digest::Frozen;
 use crate::guards::fault::Fault;
 use crate::guards::probe::append;
@@ -135,13 +135,11 @@ impl<S: Service> Replica<S> {
         self.admission.borrow_mut()
     }
 
-    /// Fails if this build would lose some of a command's structure. Returns a place whose scalars
-    /// it reads differently, if there is one.
-    pub(crate) fn understands(bytes: &[u8]) -> Result<Option<String>, String> {
+    /// Fails if this build would lose some of a command's structure.
+    pub(crate) fn understands(bytes: &[u8]) -> Result<(), String> {
         let (_, findings) =
             Document::parse(bytes)?.read::<S::Command>(reading::rules::<S>(COMMAND))?;
-        let Findings { loss, mut changed, .. } = findings;
-        loss.map_or(Ok(changed.pop_first()), |loss| Err(loss.to_string() + &loss.advice()))
+        findings.loss.map_or(Ok(()), |loss| Err(loss.to_string() + &loss.advice()))
     }
 
     pub(super) fn freeze(&self) -> Frozen {
@@ -204,26 +202,19 @@ impl<S: Service> Replica<S> {
 
     fn read_snapshot(source: &mut impl Source) -> Result<(Ledger, S), String> {
         let foreign = |BadSnapshot| "the snapshot is not that of a service".to_owned();
-        let mut format = [0; FIRST_FORMAT.len()];
+        let mut format = [0; FORMAT.len()];
         source.read(&mut format).map_err(foreign)?;
-        if ![FIRST_FORMAT, SECOND_FORMAT].contains(&&format) {
+        if ![FORMAT, legacy::FIRST_FORMAT].contains(&&format) {
             return Err(foreign(BadSnapshot));
         }
         let (name, mut ledger): (String, Ledger) = snapshot::read(source).map_err(foreign)?;
         check_name::<S>(&name)?;
-        if format == *SECOND_FORMAT {
+        if format == *FORMAT {
             ledger.refused_commands = snapshot::read(source).map_err(foreign)?;
         }
         let bytes = snapshot::read_bytes(source).map_err(foreign)?;
-        // Newer commands may have filled a field that this build lacks.
-        let is_unknown = |example: &[u8]| {
-            let read = Document::parse(example)
-                .and_then(|mut it| it.read::<S::Command>(reading::rules::<S>(COMMAND)));
-            read.map_or(true, |(_, it)| it.loss.is_some_and(|loss| loss.kind == Lost::Field))
-        };
-        let state =
-            reading::read::<S, _>(STATE, bytes.into(), || ledger.examples().any(is_unknown))
-                .map_err(|why| format!("this build cannot read the snapshot: {why}; {REMEDY}"))?;
+        let state = reading::read::<S, _>(STATE, bytes.into(), Some(&ledger))
+            .map_err(|why| format!("this build cannot read the snapshot: {why}; {REMEDY}"))?;
         Ok((ledger, state))
     }
 
@@ -247,7 +238,6 @@ impl<S: Service> StateMachine for Replica<S> {
             }
             Content::Started { name, member, build } => check_name::<S>(name).map(|()| {
                 self.ledger.builds.insert(member, build);
-                self.admission.get_mut().upgraded.remove(&member);
                 self.admission.get_mut().reset();
                 done()
             }),
@@ -280,13 +270,12 @@ impl<S: Service> StateMachine for Replica<S> {
             return if sink.defer(&later) { Ok(()) } else { later.write_to(sink) };
         }
         let (ledger, faults) = (self.ledger.clone(), self.faults.clone());
-        let earlier = self.admission().earlier(&ledger).next();
         let (state, is_shared) = (Mutex::new(self.state.clone().ok_or(Full)?), faults.is_shared());
         let later = Later::new(move |sink| {
             let state = state.lock().unwrap_or_else(PoisonError::into_inner);
             let parts = match !is_shared && (faults.finds_shared(&*state) || faults.is_shared()) {
                 true => Err(format!("{SHARED}; the next attempt allows for that")),
-                false => encode_snapshot(&*state, &ledger, earlier),
+                false => encode_snapshot(&*state, &ledger),
             };
             faults.snapshot.set(parts.as_ref().err().cloned());
             parts.map_err(|_| Full)?.iter().try_for_each(|part| sink.write(part))
@@ -305,6 +294,49 @@ impl<S: Service> StateMachine for Replica<S> {
         Ok(())
     }
 
+    fn offload(&self) -> &impl Offload<Self> {
+        self
+    }
+
+    fn offload_mut(&mut self) -> &mut impl Offload<Self> {
+        self
+    }
+
+    fn era(&self) -> Option<&Era> {
+        Some(&self.era)
+    }
+
+    fn era_mut(&mut self) -> Option<&mut Era> {
+        Some(&mut self.era)
+    }
+
+    fn is_ready_for(&mut self, envelope: &Envelope<'_>) -> bool {
+        let Content::Command { shape, bytes } = envelope.content else { return true };
+        if self.pipeline.as_ref().is_some_and(|pipeline| pipeline.is_congested()) {
+            return false;
+        }
+        let (shape, admission) = (u64::from_le_bytes(shape), self.admission.get_mut());
+        let is_plain = admission.is_uniform(&self.ledger, self.build)
+            && self.ledger.refusal_of(shape, bytes).is_none()
+            && Self::understands(bytes).is_ok();
+        is_plain || admission.is_decided(&self.ledger, shape, bytes)
+    }
+
+    fn admits(&mut self, envelope: &Envelope<'_>) -> bool {
+        let has_room = |subject| self.ledger.in_the_way_of(subject).is_none();
+        match envelope.content {
+            Content::Command { shape, bytes } => {
+                self.ledger.refusal_of(u64::from_le_bytes(shape), bytes).is_some()
+                    || !self.admission().is_refused(bytes)
+            }
+            Content::Started { name, .. } => name == S::NAME,
+            Content::ShapeVerdict { shape, .. } => has_room(Subject::Shape(shape)),
+            Content::CommandVerdict { id, .. } => has_room(Subject::Command(id)),
+        }
+    }
+}
+
+impl<S: Service> Offload<Self> for Replica<S> {
     #[inline]
     fn runs_ahead(&self) -> bool {
         self.pipeline.is_some()
@@ -370,61 +402,18 @@ impl<S: Service> StateMachine for Replica<S> {
     fn is_importing(&self) -> bool {
         self.pipeline.as_ref().is_some_and(|pipeline| pipeline.is_importing())
     }
-
-    fn era(&self) -> Option<&Era> {
-        Some(&self.era)
-    }
-
-    fn era_mut(&mut self) -> Option<&mut Era> {
-        Some(&mut self.era)
-    }
-
-    fn is_ready_for(&mut self, envelope: &Envelope<'_>) -> bool {
-        let Content::Command { shape, bytes } = envelope.content else { return true };
-        if self.pipeline.as_ref().is_some_and(|pipeline| pipeline.is_congested()) {
-            return false;
-        }
-        let (shape, admission) = (u64::from_le_bytes(shape), self.admission.get_mut());
-        let is_plain = admission.is_uniform(&self.ledger, self.build)
-            && self.ledger.refusal_of(shape, bytes).is_none()
-            && Self::understands(bytes).is_ok();
-        is_plain || admission.is_decided(&self.ledger, shape, bytes)
-    }
-
-    fn admits(&mut self, envelope: &Envelope<'_>) -> bool {
-        let has_room = |subject| self.ledger.in_the_way_of(subject).is_none();
-        match envelope.content {
-            Content::Command { shape, bytes } => {
-                self.ledger.refusal_of(u64::from_le_bytes(shape), bytes).is_some()
-                    || !self.admission().is_refused(bytes)
-            }
-            Content::Started { name, .. } => name == S::NAME,
-            Content::ShapeVerdict { shape, .. } => has_room(Subject::Shape(shape)),
-            Content::CommandVerdict { id, .. } => has_room(Subject::Command(id)),
-        }
-    }
 }
 
-/// Encodes a snapshot's header and its state. `earlier` is a member that runs version 0.1.0.
-fn encode_snapshot<S: Service>(
-    state: &S,
-    ledger: &Ledger,
-    earlier: Option<NodeId>,
-) -> Result<[Vec<u8>; 2], String> {
+/// Encodes a snapshot's header and its state.
+fn encode_snapshot<S: Service>(state: &S, ledger: &Ledger) -> Result<[Vec<u8>; 2], String> {
     let encoded = encoding::encode_state(state, Build::of::<S>().stamp())?;
     warnings::of_changes::<S>(&encoded.changed);
-    if let Some(id) = earlier.filter(|_| encoded.has_marks) {
-        return Err(needs_marks(id));
-    }
-    let is_first = !encoded.has_marks && ledger.refused_commands.is_empty();
-    let mut header = if is_first { FIRST_FORMAT } else { SECOND_FORMAT }.to_vec();
-    let mut add = |part: Vec<u8>| {
+    let mut header = FORMAT.to_vec();
+    for part in
+        [append(Vec::new(), &(S::NAME, ledger)), append(Vec::new(), &ledger.refused_commands)]
+    {
         header.extend((part.len() as u64).to_le_bytes());
         header.extend(part);
-    };
-    add(append(Vec::new(), &(S::NAME, ledger)));
-    if !is_first {
-        add(append(Vec::new(), &ledger.refused_commands));
     }
     header.extend((encoded.bytes.len() as u64).to_le_bytes());
     Ok([header, encoded.bytes])
@@ -443,30 +432,19 @@ fn read_database_header<S: Service>(source: &mut impl Source) -> Result<Ledger, 
     check_name::<S>(&name).map(|()| ledger)
 }
 
-/// Why a value with marks cannot be used while this member runs version 0.1.0.
-pub fn needs_marks(id: NodeId) -> String {
-    format!(
-        "node {id} runs coracle 0.1.0, which cannot store `Some(None)`, `Some(())` or \
-         `Some(Value::Null)`"
-    )
-}
-
 fn check_name<S: Service>(name: &str) -> Result<(), String> {
     let why = || format!("its data belongs to the service {name:?}, not to {:?}", S::NAME);
     (name == S::NAME).then_some(()).ok_or_else(why)
 }
-
-/// Starts a snapshot that version 0.1.0 can read; the last byte is the version.
-const FIRST_FORMAT: &[u8; 8] = b"service\x01";
-/// Starts one with marks, or with refused commands.
-const SECOND_FORMAT: &[u8; 8] = b"service\x02";
+/// Starts a snapshot; the last byte is the version.
+const FORMAT: &[u8; 8] = b"service\x02";
 /// Starts one whose state is a database.
 const DATABASE_FORMAT: &[u8; 8] = b"dbstate\x01";
 const SHARED: &str = "it has a `Mutex`, an `RwLock` or an atomic, which its clones may share";
 const AWAY: &str = "another thread is applying commands to the state";
-const REMEDY: &str = "run the version that wrote it. A renamed field needs \
-    `#[serde(rename = \"OLD\")]`, and a new type a `#[serde(from)]` that keeps the data. To discard a \
-    field's data on purpose, list its place in `Service::RETIRED_FIELDS`";
+const REMEDY: &str = "run the version that wrote it. A new field needs a `#[serde(default)]`, a \
+    renamed one `#[serde(rename = \"OLD\")]`, and a new type a `#[serde(from)]` that keeps the data. To \
+    discard a field's data on purpose, list its place in `Service::RETIRED_FIELDS`";
 
 #[cfg(test)]
 mod tests;

@@ -74,13 +74,13 @@ pub async fn ask(
     command: &[u8],
 ) -> Option<Result<(), String>> {
     let (checksum, length) = (crc32fast::hash(command), command.len());
-    // Versions up to 0.1.1 drop the parts after one that is lost or late, so those are sent again.
-    for window in [WINDOW, WINDOW, 1] {
+    // A member that has made room for other commands drops the parts, which are then sent again.
+    for _ in 0..ATTEMPTS {
         let parts = (0..).step_by(PART_BYTES).zip(command.chunks(PART_BYTES));
         let mut probes = parts.map(|(offset, part)| {
             inquiries.probe(&[address], Probe::Sample { checksum, length, offset, part }, BRIEFLY)
         });
-        let mut in_flight: VecDeque<_> = probes.by_ref().take(window).collect();
+        let mut in_flight: VecDeque<_> = probes.by_ref().take(WINDOW).collect();
         while let Some(probe) = in_flight.pop_front() {
             match probe.await {
                 Probed::Answer(Sampled::Incomplete) => in_flight.extend(probes.next()),
@@ -103,6 +103,7 @@ pub const PART_BYTES: usize = 1000;
 /// The datagrams that all checks together have in flight to one member, which its socket must hold.
 pub const CHECKS: usize = 96;
 const WINDOW: usize = 64;
+const ATTEMPTS: usize = 3;
 const SAMPLE_BYTES: usize = 64 << 20;
 const _: () = assert!(2 * WINDOW > CHECKS);
 

@@ -10,8 +10,8 @@ use coracle::{
 
 use super::{Failure, STATUS_LIMIT, Session, Surveys, ended, not_started};
 use crate::failure::Effect;
-use crate::failure::reason::Opening;
 use crate::failure::refusals::{change_error, found_error, may_follow_success, transfer_error};
+use crate::failure::unknown_answer;
 use crate::keys::keyring::Keyring;
 use crate::platform::CLUSTER;
 use crate::report::{MemberList, member_list};
@@ -139,7 +139,7 @@ impl Session {
                         format!("node {leader} leads; the other may have a slow disk, or be set never to lead")
                     },
                 );
-                return Err(Failure::Unknown(format!(
+                return Err(Failure::unknown(format!(
                     "node {successor} was told to lead, but {now}"
                 )));
             }
@@ -237,7 +237,7 @@ impl Session {
             let answer = self.finish_directly(left, settled);
             if let (Err(Failure::Unknown(_)), Some(timeout)) = (&answer, &mut self.timeout) {
                 timeout.limit = limit;
-                return Err(Effect::MayBeFounded.after(timeout));
+                return Err(Effect::MayBeFounded.after(&*timeout));
             }
             let error = match answer? {
                 Ok(Done::Founded(epoch, last)) => return Ok((epoch, last)),
@@ -249,19 +249,19 @@ impl Session {
                 FoundAloneError::HasLeader(_) => LEADER_LIMIT.min(limit),
                 FoundAloneError::TooEarly | FoundAloneError::OtherTerm(_) => limit,
                 FoundAloneError::OtherEpoch(_) if was_current => Duration::ZERO,
-                _ => return Err(Failure::Refused(found_error(error))),
+                _ => return Err(Failure::refused(found_error(error))),
             };
             self.sleep(STATUS_LIMIT / 10);
             // Another copy of the request may have succeeded, and others may have joined since.
-            status = self.status(0).map_err(|it| Effect::MayBeFounded.after(it.why()))?;
+            status = self.status(0).map_err(|it| Effect::MayBeFounded.after(it))?;
             if was_current && status.epoch != given_up {
                 return match status.epoch == Epoch::founded_by(CLUSTER, status.member) {
                     true => Ok((status.epoch, status.base)),
-                    false => Err(Failure::Unknown("the node is in another epoch by now".into())),
+                    false => Err(Failure::unknown("the node is in another epoch by now")),
                 };
             }
             if self.now().saturating_sub(started) >= patience {
-                return Err(Failure::Refused(found_error(error)));
+                return Err(Failure::refused(found_error(error)));
             }
         }
     }
@@ -279,9 +279,8 @@ impl Session {
         let keys = self.link.keys().map(Keyring::secrets);
         let first = keys.and_then(|keys| keys.first().copied());
         if matches!(first, Some(Key::Client(_))) && admin != Admin::Members {
-            return Err(Failure::Refused(
-                "the key is a client's: this needs one of operators (`coracle key operator`)"
-                    .to_owned(),
+            return Err(Failure::refused(
+                "the key is a client's: this needs one of operators (`coracle key operator`)",
             ));
         }
         Ok(())
@@ -318,7 +317,7 @@ impl Session {
             (Refused::Transfer(TransferError::UnknownMember), Admin::Transfer(Some(to)))
                 if self.answered_by == Some(to) =>
             {
-                Failure::Refused(format!("node {to} leads already"))
+                Failure::refused(format!("node {to} leads already"))
             }
             _ => refused.failure(was_repeated.then_some(admin)),
         })
@@ -336,11 +335,11 @@ impl Session {
         surveys.vets_servers = admin != Admin::Members;
         match (self.drive(left, surveys, settled), &mut self.timeout) {
             (Err(Failure::Unknown(_)), Some(timeout)) if admin == Admin::Members => {
-                Err(Failure::Refused(timeout.to_string()))
+                Err(Failure::refused(&*timeout))
             }
             (Err(Failure::Unknown(_)), Some(timeout)) => {
                 timeout.limit += self.limits.write.saturating_sub(left);
-                Err(Effect::MayBeDone.after(timeout))
+                Err(Effect::MayBeDone.after(&*timeout))
             }
             (answer, _) => answer,
         }
@@ -363,7 +362,7 @@ impl Refused {
         if repeated.is_some() && may_be_own_doing {
             return Effect::Repeated.after(why);
         }
-        Failure::Refused(why)
+        Failure::refused(why)
     }
 }
 
@@ -384,7 +383,7 @@ fn settled(outcome: Outcome<'_>) -> Result<Result<Done, Refused>, Failure> {
 
 /// The refusal of a change that leaves the list as it is.
 fn redundant(change: Change) -> Failure {
-    Failure::Refused(change_error(match change {
+    Failure::refused(change_error(match change {
         Change::Add { .. } => ChangeError::AlreadyMember,
         Change::Remove(_) => ChangeError::UnknownMember,
         Change::Promote(_) | Change::Demote(_) => ChangeError::NothingToDo,
@@ -392,7 +391,7 @@ fn redundant(change: Change) -> Failure {
 }
 
 fn beside_the_point() -> Failure {
-    Failure::Unknown(Opening::UnknownAnswer.to_string())
+    Failure::unknown(unknown_answer())
 }
 
 /// No copy hands leadership to a node that cannot lead.

@@ -35,7 +35,7 @@ impl Session {
                     Some(Probed::Answer(Compacted::Done)) => continue,
                     Some(Probed::Answer(Compacted::Saving)) => "it is still writing its snapshot",
                     Some(Probed::Answer(Compacted::Held(why))) => why,
-                    Some(Probed::Unsupported) => "upgrade its coracle first",
+                    Some(Probed::Unsupported) => "it is a board, or its coracle needs an upgrade",
                     Some(Probed::Silent) => "it does not answer; start it, or remove it",
                     None => "its address is not known",
                 };
@@ -49,7 +49,7 @@ impl Session {
                 deadline = self.now() + self.limits.write;
             }
             if is_hopeless || self.now() >= deadline {
-                return Err(Failure::Unknown(reasons.join(", and ")));
+                return Err(Failure::unknown(reasons.join(", and ")));
             }
             self.sleep(PAUSE);
         }

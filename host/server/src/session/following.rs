@@ -123,7 +123,7 @@ impl Session {
         loop {
             self.client.for_new_operation().status(None).map_err(not_started)?;
             let status = self.finish(deadline.saturating_sub(self.now()), status_in)?;
-            if !status.witness.is_some_and(|it| it.is_witness) {
+            if !status.is_witness {
                 return Ok(status);
             }
             self.ask_for_members(deadline);
@@ -134,7 +134,7 @@ impl Session {
             self.use_servers(&servers, next);
             self.sleep(PAUSE.min(deadline.saturating_sub(self.now())));
             if self.now() >= deadline {
-                return Err(Failure::Refused("only a witness answers, and no server".to_owned()));
+                return Err(Failure::refused("only a witness answers, and no server"));
             }
         }
     }

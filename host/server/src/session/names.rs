@@ -6,7 +6,7 @@ use coracle::Fate;
 use coracle::message::Refusal;
 
 use super::Session;
-use crate::failure::reason::Opening;
+use crate::failure::Reason;
 use crate::failure::{Failure, by_fate, by_refusal, refused};
 use crate::guards::name::{Called, Name};
 use crate::guards::probe::Probe;
@@ -33,12 +33,9 @@ impl Session {
         let (theirs, ours) = (theirs.as_deref(), self.link.name.as_ref().map(Name::as_str));
         self.is_name_checked = theirs == ours;
         let why = || {
-            format!(
-                "{} {}, and this client is for {}",
-                Opening::ClusterRuns,
-                Called(theirs),
-                Called(ours)
-            )
+            let (theirs, ours) = (Called(theirs), Called(ours));
+            Reason::OtherService
+                .because(format_args!("the cluster runs {theirs}, and this client is for {ours}"))
         };
         self.is_name_checked.then_some(()).ok_or_else(|| Failure::Refused(why()))
     }
@@ -46,7 +43,7 @@ impl Session {
     /// Handles a request that a node has refused as malformed. Returns a failure if it was meant for
     /// another state machine.
     pub(super) fn check_refusal(&mut self, fate: Fate) -> Result<(), Failure> {
-        self.check_name().map_err(|failure| by_fate(fate, failure.why()))
+        self.check_name().map_err(|failure| by_fate(fate, failure))
     }
 
     /// The failure of a command that was not understood. It names the member that holds up new commands.
@@ -54,7 +51,8 @@ impl Session {
         let upgrade =
             self.answered_at.and_then(|at| self.statuses_at([at], LIMIT).first()?.1.upgrade);
         let detail = upgrade.and_then(old_member).map_or_else(String::new, |it| format!(": {it}"));
-        by_refusal(fate, refused(Refusal::Malformed) + &detail)
+        let why = format!("{}{detail}", refused(Refusal::Malformed));
+        by_refusal(fate, Reason::NotUnderstood.because(why))
     }
 
     /// Asks the server that answered last, or else any.

@@ -12,7 +12,7 @@ use super::following::Following;
 use super::link::Received;
 use super::survey::Surveys;
 use crate::datagram::seal::FastChecksum;
-use crate::failure::reason::Opening;
+use crate::failure::Reason;
 use crate::failure::{Effect, Failure, by_fate};
 use crate::inquiry::cause::{Cause, Timeout};
 
@@ -110,7 +110,8 @@ impl Session {
         loop {
             let now = self.pass_time();
             if self.is_in_another_epoch() {
-                return Err(by_fate(self.client.cancel(), Opening::SessionOfOtherEpoch));
+                let why = Reason::SessionLost.because("the session belongs to another epoch");
+                return Err(by_fate(self.client.cancel(), why));
             }
             if let Some((done, total)) = self.client.take_progress() {
                 deadline = now.saturating_add(limit);
@@ -160,7 +161,7 @@ impl Session {
                                 return Ok(());
                             };
                             self.refused_length = Some(refusal.limit);
-                            return Err(Failure::Refused(refusal.to_string()));
+                            return Err(Failure::refused(refusal));
                         }
                     };
                     take(outcome);
@@ -247,7 +248,7 @@ impl Session {
         };
         self.settle(&mut operation.surveys);
         self.asked = (sent, busy);
-        let timeout = self.timeout.insert(timeout);
+        let timeout = &*self.timeout.insert(timeout);
         match fate {
             Fate::Unknown if timeout.is_turned_away() => Effect::TurnedAway.after(timeout),
             fate => by_fate(fate, timeout),

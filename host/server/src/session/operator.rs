@@ -34,7 +34,7 @@ impl<M: ThreadMachine> Handle<M> {
             let status = newcomer.status_of_any().map_err(Failure::without_effect)?;
             let id = status.member.id;
             session.check_newcomer(&status, address)?;
-            let sizes = if status.witness.is_some_and(|it| it.is_witness) {
+            let sizes = if status.is_witness {
                 Sizes::witness(DATAGRAM_BYTES)
             } else {
                 if let Some(name) = newcomer.ask_name().filter(|it| it.as_deref() != ours) {
@@ -162,7 +162,7 @@ fn address_of_leader(listing: &Listing) -> Option<SocketAddr> {
 }
 
 fn refused(why: impl fmt::Display) -> Failure {
-    Failure::Refused(why.to_string())
+    Failure::refused(why.to_string())
 }
 
 /// A member that is silent for this long is down.

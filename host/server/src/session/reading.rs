@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use super::Session;
 use super::survey::Surveys;
-use crate::failure::reason::Opening;
 use crate::failure::{Failure, ended, is_not_understood, not_started, not_understood};
+use crate::failure::{formed_anew, unknown_answer};
 use crate::limits::{DATAGRAM_BYTES, SHORT_BYTES};
 use crate::platform::ticks;
 use crate::transfer::LongClient;
@@ -37,7 +37,7 @@ impl Session {
         take: impl Fn(&[u8]) -> Option<T>,
     ) -> Result<Option<T>, Failure> {
         let bytes = crate::encoding::encode(query)
-            .map_err(|error| Failure::Refused(format!("the query cannot be sent: {error}")))?;
+            .map_err(|error| Failure::refused(format!("the query cannot be sent: {error}")))?;
         self.turn_to_reader();
         let answer = self.read(&bytes, take);
         self.turn_to_reader();
@@ -99,7 +99,7 @@ impl Session {
             let mut is_too_long = None;
             let answer = self.drive(self.limits.read, surveys, |outcome| {
                 if let Outcome::AnswerTooLong { bytes } = outcome {
-                    // An older version reports the size of its buffer.
+                    // A board reports the size of its buffer.
                     is_too_long =
                         Some(bytes.saturating_sub(usize::from(DATAGRAM_BYTES)).max(SHORT_BYTES));
                 }
@@ -146,7 +146,7 @@ fn answered<T>(
     match outcome {
         Outcome::Answered { index, answer } => match take(answer) {
             Some(answer) => Ok(Answered::With(index, answer)),
-            None => Err(Failure::unknown_answer()),
+            None => Err(unknown_answer()),
         },
         Outcome::SessionExpired => Ok(Answered::SessionGone),
         Outcome::EpochEnded => Ok(Answered::WorldEnded),
@@ -157,5 +157,5 @@ fn answered<T>(
 
 /// The failure of the first query in a new epoch.
 fn anew() -> Failure {
-    Failure::Refused(format!("{}; ask again for the present value", Opening::FormedAnew))
+    Failure::Refused(formed_anew("; ask again for the present value"))
 }

@@ -21,7 +21,7 @@ impl Session {
         let place = self.place_answered();
         let list = if status.members > 0 {
             Some(self.members_of(place, self.limits.write)?)
-        } else if status.leader.is_some() && status.witness.is_some_and(|it| it.is_witness) {
+        } else if status.leader.is_some() && status.is_witness {
             // It passes a repeated request on to its leader. Its report does not depend on that.
             let mut lists = (0..2).map_while(|_| self.members_of(place, self.limits.status).ok());
             lists.find(|list| !list.members.is_empty())
@@ -44,7 +44,7 @@ impl Session {
     }
 
     /// Asks any of the servers which epochs its cluster descends from. That needs no leader. Returns
-    /// `None` if none answers, as versions up to 0.1.2 do not.
+    /// `None` if none answers.
     #[doc(hidden)] // For `coracle-host`.
     pub fn ancestors(&self, limit: Duration) -> Option<Vec<Epoch>> {
         let servers: Vec<_> = self.servers().iter().map(|server| server.address).collect();
@@ -54,7 +54,7 @@ impl Session {
         if let Some(Probed::Answer(epochs)) = answer { Some(epochs) } else { None }
     }
 
-    /// Asks one server. Earlier versions do not tell.
+    /// Asks one server.
     fn other_builds(&self, place: usize) -> Vec<NodeId> {
         let at = Vec::from_iter(self.servers().get(place).map(|server| server.address));
         let answer = self.inquire_aside(STORING_LIMIT, async |it, limit| {

@@ -1,4 +1,4 @@
-//! Small text files that a member keeps in its directory, beside its log. Earlier versions ignore them.
+//! Small text files that a member keeps in its directory, beside its log.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};

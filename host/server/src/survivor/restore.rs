@@ -102,7 +102,7 @@ impl Restore {
             };
         move_up(&self.path, &directory).map_err(|error| {
             let path = self.path.display();
-            Failure::Unknown(format!(
+            Failure::unknown(format!(
                 "{path} is incomplete ({error}): move its files away and restore again"
             ))
         })?;

@@ -100,7 +100,7 @@ fn an_entry_that_does_not_decode_is_refused_and_nothing_is_written() {
         let folder = directory(&[voters(&[(1, 256)]), add(2), unknown.clone(), add(3)]);
         let (before, state) = (stored(&folder), fs::read(folder.path().join("state")).unwrap());
         let Err(Failure::Refused(why)) = recover(folder.path(), SUM) else { panic!("{unknown:?}") };
-        assert!(why.contains("cannot decode entry 3 in "), "{why}");
+        assert!(why.to_string().contains("cannot decode entry 3 in "), "{why}");
         assert_eq!(fs::read(folder.path().join("state")).unwrap(), state);
         assert!(open(&folder).is_err());
         assert_eq!(stored(&folder), before);
@@ -129,7 +129,7 @@ fn a_long_command_that_does_not_decode_is_refused() {
         let folder = directory(&[voters(&[(1, 256)]), first, last]);
         let before = stored(&folder);
         let Err(Failure::Refused(why)) = recover(folder.path(), SUM) else { panic!() };
-        assert!(why.contains("cannot decode"), "{why}");
+        assert!(why.to_string().contains("cannot decode"), "{why}");
         assert_eq!(stored(&folder), before);
     }
 }
@@ -138,7 +138,7 @@ fn a_long_command_that_does_not_decode_is_refused() {
 fn a_member_list_that_does_not_decode_is_refused() {
     let folder = directory(&[voters(&[(1, 256), (2, 256)]), entry(1, &[0xff; 3]), add(3)]);
     let Err(Failure::Refused(why)) = Recovery::read(folder.path(), SUM) else { panic!() };
-    assert!(why.contains("cannot decode entry 2 in "), "{why}");
+    assert!(why.to_string().contains("cannot decode entry 2 in "), "{why}");
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn a_restored_directory_holds_the_state_far_beyond_the_old_log() {
     assert!(!folder.path().join(".restore").exists());
 
     let Err(Failure::Refused(why)) = restore.run(SUM, last) else { panic!() };
-    assert!(why.contains("is not empty"), "{why}");
+    assert!(why.to_string().contains("is not empty"), "{why}");
     assert_eq!(open(&folder).unwrap().0.machine().0, 5);
 }
 
@@ -219,7 +219,10 @@ fn a_snapshot_of_another_state_machine_is_refused_also_if_its_front_decodes() {
     let before = stored(&folder);
     for refusal in [recover(folder.path(), Sum::<1>(0)), recover(folder.path(), Sum::<3>(0))] {
         let Err(Failure::Refused(why)) = refusal else { panic!("{refusal:?}") };
-        assert!(why.contains("snapshot was written by a program with another state"), "{why}");
+        assert!(
+            why.to_string().contains("snapshot was written by a program with another state"),
+            "{why}"
+        );
     }
     assert_eq!(stored(&folder), before);
 }
@@ -258,5 +261,7 @@ fn a_directory_that_has_changed_since_it_was_read_is_refused() {
     let recovery = Recovery::read(folder.path(), SUM).unwrap();
     assert_eq!(recovery.stored().last.index, Index(2));
     recover(folder.path(), SUM).unwrap();
-    assert!(matches!(recovery.run(), Err(Failure::Refused(why)) if why.contains("has changed")));
+    assert!(
+        matches!(recovery.run(), Err(Failure::Refused(why)) if why.to_string().contains("has changed"))
+    );
 }

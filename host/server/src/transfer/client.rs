@@ -17,7 +17,7 @@ use coracle::{ClientDropped, ClientEvent, Fate, NodeId, Outcome, StartError, Tic
 
 use super::{CommandId, Echo, FULL_BYTES, Step, TransferReply, encode, with_hints};
 use crate::datagram::seal::FastChecksum;
-use crate::failure::reason::Opening;
+use crate::failure::{Reason, Why};
 use crate::limits::{DATAGRAM_BYTES, MAX_COMMAND_BYTES, SHORT_BYTES};
 use crate::platform::HostClient;
 use download::Download;
@@ -469,12 +469,18 @@ impl DerefMut for LongClient {
     }
 }
 
+impl From<TooLong> for Why {
+    fn from(refusal: TooLong) -> Self {
+        Reason::TooLong.because(refusal)
+    }
+}
+
 impl fmt::Display for TooLong {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { bytes, limit, by } = self;
-        write!(f, "{} {bytes} bytes, and the limit is {limit}", Opening::RequestHas)?;
+        write!(f, "the request has {bytes} bytes, and the limit is {limit}")?;
         match by {
-            Some(id) => write!(f, " while node {id} runs an older version, is a board or is down"),
+            Some(id) => write!(f, " while node {id} is a board or is down"),
             None => f.write_str(" (the leader's --command-bytes or `Server::command_bytes`)"),
         }
     }

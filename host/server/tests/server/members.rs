@@ -145,7 +145,10 @@ fn a_member_that_was_killed_comes_back_with_everything() {
     assert_eq!(members[place].wait().unwrap(), End::Killed);
     assert!(!members[place].is_running());
     let after = members[place].command(&Command::Add(5));
-    assert_eq!(after, Err(Failure::Refused("the member has ended".to_owned())));
+    assert_eq!(
+        after,
+        Err(Failure::Refused(coracle_server::Reason::Ended.because("the member has ended")))
+    );
     members[(place + 1) % 3].command(&Command::Add(7)).unwrap();
     members[place] = start(place);
     assert!(members[place].query(&7).unwrap());

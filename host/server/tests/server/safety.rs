@@ -133,9 +133,7 @@ fn a_lease_counts_on_a_witness_unless_its_heartbeat_is_shorter() {
         leader.command(&Old::Push).unwrap();
         other.stop().unwrap();
         // By then the other server's last promise has run out.
-        until("it misses the server", || {
-            leader.status().unwrap().witness.unwrap().copies == Some(1)
-        });
+        until("it misses the server", || leader.status().unwrap().copies == Some(1));
         let beats = heartbeats(&leader);
         until("more heartbeats", || heartbeats(&leader) > beats + 3);
 

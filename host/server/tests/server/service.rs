@@ -138,7 +138,7 @@ impl Site {
 #[track_caller]
 fn refusal<T>(outcome: Result<T, Failure>) -> String {
     match outcome {
-        Err(Failure::Refused(why)) => why,
+        Err(Failure::Refused(why)) => why.to_string(),
         Err(unknown) => panic!("{unknown}"),
         Ok(_) => panic!("it was not refused"),
     }

@@ -137,7 +137,7 @@ fn a_membership_change_waits_for_another_for_half_its_limit() {
         let mut session = world.session(&[1]);
         session.limit(4 * SECOND);
         let result = session.change_members(coracle::Change::Demote(NodeId(3)));
-        let refused = Failure::Refused("another change of the members is in progress".to_owned());
+        let refused = Failure::refused("another change of the members is in progress");
         assert_eq!(result.err(), (!is_done).then_some(refused));
     }
 }
@@ -293,13 +293,12 @@ fn a_timeout_names_its_cause() {
     assert_eq!(cause(blank), Cause::NotFormed);
     let hung = |state: &mut State| {
         state.is_stuck = true;
-        let health = state.nodes.get_mut(&2).unwrap().health.as_mut().unwrap();
-        health.unwritten_for = Ticks(2_000_000);
+        state.nodes.get_mut(&2).unwrap().unwritten_for = Ticks(2_000_000);
     };
     assert_eq!(cause(hung), Cause::Disk { node: NodeId(2), is_full: false });
     let outgrown = |state: &mut State| {
         state.is_stuck = true;
-        state.nodes.get_mut(&1).unwrap().health.as_mut().unwrap().is_full = true;
+        state.nodes.get_mut(&1).unwrap().is_full = true;
     };
     assert_eq!(cause(outgrown), Cause::StateTooLarge { node: NodeId(1) });
     let behind = |state: &mut State| {
@@ -307,15 +306,8 @@ fn a_timeout_names_its_cause() {
         state.nodes.remove(&2);
         state.members[2].sizes = Sizes::witness(1200);
         let witness = state.nodes.get_mut(&3).unwrap();
-        witness.witness.as_mut().unwrap().is_witness = true;
+        witness.is_witness = true;
         witness.last = EntryId { term: Term(2), index: Index(9) };
     };
     assert_eq!(cause(behind), Cause::OutOfDate { waits_for: vec![NodeId(2)] });
-}
-
-#[test]
-fn a_reason_keeps_its_semicolons_when_the_effect_is_dropped() {
-    let reason = "the disk is full; free some space";
-    let failure = Failure::Unknown(format!("{reason}; it may still take effect"));
-    assert_eq!(failure.unnoticed(), Failure::Refused(reason.to_owned()));
 }

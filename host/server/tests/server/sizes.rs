@@ -121,7 +121,7 @@ fn a_request_over_the_limit_is_refused_with_the_limit() {
     let trio = Trio::start(|_| echo().election(STEADY));
     let (mut session, text) = (trio.session(&[0, 1, 2]), text(COMMAND_BYTES, 0));
     let Err(Failure::Refused(why)) = session.change::<String>(command(1, &text)) else { panic!() };
-    assert!(why.contains(&format!("the limit is {COMMAND_BYTES}")), "{why}");
+    assert!(why.to_string().contains(&format!("the limit is {COMMAND_BYTES}")), "{why}");
     assert_eq!(session.refused_length(), Some(COMMAND_BYTES));
     assert_eq!(trio.members[0].command(&(1, &text)), Err(Failure::Refused(why)));
     assert!(session.change::<String>(command(2, &text[4..])).unwrap().1 == text[4..]);
@@ -135,7 +135,7 @@ fn a_member_without_long_commands_is_named_and_keeps_running() {
     let Err(Failure::Refused(why)) = trio.members[0].command(&(1, &text(5000, 0))) else {
         panic!()
     };
-    assert!(why.contains("while node 3 runs an older version"), "{why}");
+    assert!(why.to_string().contains("while node 3 is a board or is down"), "{why}");
     assert_eq!(trio.members[2].command(&(2, "short")).unwrap(), "short");
     assert_eq!(applied(&trio), [2]);
 }

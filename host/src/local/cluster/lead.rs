@@ -200,10 +200,7 @@ pub mod tests {
             expected: 3,
             answered: 0,
             counters: Counters::default(),
-            health: None,
-            upgrade: None,
-            witness: None,
-            crowding: None,
+            ..Status::default()
         })
     }
 

@@ -50,11 +50,11 @@ impl Cluster {
         });
         let newcomer = match known {
             Ok(newcomer) => newcomer,
-            Err(why) => return Err(self.abandon_join(id, &why)),
+            Err(why) => return Err(self.abandon_join(id, &why.to_string())),
         };
         match newcomer.add(&mut self.observer, part == Part::Voter) {
             Ok(_) => self.nodes.mark_added(id),
-            Err(Failure::Refused(why)) => return Err(self.abandon_join(id, &why)),
+            Err(Failure::Refused(why)) => return Err(self.abandon_join(id, &why.to_string())),
             Err(failure @ Failure::Unknown(_)) => {
                 return Err(format!("{failure}; node {id} is running and waiting to be added"));
             }

@@ -26,7 +26,7 @@ pub struct LimitArguments {
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     snapshot_chunks: Option<u16>,
     /// Maximum client sessions; the least recently used one is evicted. The leader's setting
-    /// applies. Older versions support at most 2048
+    /// applies
     #[arg(
         long,
         value_name = "COUNT",

@@ -55,7 +55,7 @@ impl Newcomer {
         session.limit(limit);
         let status = session.status_of_any();
         let status = status.map_err(|failure| io::Error::other(failure.why()))?;
-        let is_witness = status.witness.is_some_and(|witness| witness.is_witness);
+        let is_witness = status.is_witness;
         Ok(Self { member: status.member, status, address, is_witness })
     }
 
@@ -149,11 +149,11 @@ pub fn replace(
     let is_other = |named: &&Member| named.member != new.member;
     let Some(replaced) = of_old.find(is_other) else {
         let why = format!("no other member has the id {old}");
-        return Err(Unfinished::Failed(Failure::Refused(why)));
+        return Err(Unfinished::Failed(Failure::refused(why)));
     };
     if replaced.is_witness() != new.is_witness {
         let (is, not) = if new.is_witness { ("server", "witness") } else { ("witness", "server") };
-        return Err(Unfinished::Failed(Failure::Refused(format!(
+        return Err(Unfinished::Failed(Failure::refused(format!(
             "node {old} is a {is}, and the node at {} a {not}: start a {is} in its place, or add the {not} under \
              another id and then remove node {old}",
             new.address
@@ -166,7 +166,7 @@ pub fn replace(
         let version = new.add(session, part == Part::Voter).map_err(|failure| match failure {
             Failure::Refused(_) => Unfinished::Failed(failure),
             Failure::Unknown(why) => {
-                Unfinished::Failed(Failure::Unknown(format!("{why}; node {old} was not removed")))
+                Unfinished::Failed(Failure::unknown(format!("{why}; node {old} was not removed")))
             }
         })?;
         say(&format!("added: node {id} (version {version})"));

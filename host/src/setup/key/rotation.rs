@@ -88,7 +88,7 @@ pub fn retire(step: &Step) -> io::Result<()> {
         )));
     }
     if ring.iter().any(|key| key.name() == name) {
-        let has_switched = |status: &Status| status.health.is_none_or(|health| health.key != name);
+        let has_switched = |status: &Status| status.key != name;
         let unready = format!("is down, or seals with key {name}: run `coracle key switch` there");
         step.await_members(&ring, has_switched, &unready)?;
         ring.retain(|key| key.name() != name);

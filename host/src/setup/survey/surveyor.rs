@@ -233,7 +233,7 @@ impl<'a> Surveyor<'a> {
             Some(ours) => ours,
         };
         // A witness would pass the question on to its leader, if it has one.
-        let is_witness = status.witness.is_some_and(|view| view.is_witness);
+        let is_witness = status.is_witness;
         let ancestors = if is_witness { Vec::new() } else { self.ancestors_at(address)? };
         let theirs = Lineage::new(status.epoch, status.last.index, ancestors);
         Ok(match ours.descends_from(&theirs) {
@@ -282,7 +282,7 @@ fn look_up(name: &str, own: Option<SocketAddr>) -> io::Result<SocketAddr> {
 fn is_electing(survey: &Survey, limit: Ticks) -> bool {
     let running = |epoch| survey.statuses().filter(|status| status.epoch == epoch).count();
     survey.statuses().any(|status| {
-        status.health.is_some_and(|health| health.leaderless_for < limit)
+        status.leaderless_for < limit
             && survey.working().all(|epoch| epoch != status.epoch)
             && (status.members == 1 || running(status.epoch) > 1)
     })

@@ -78,11 +78,6 @@ pub fn variable(bytes: &[u8]) -> Option<&OsStr> {
     (!bytes.contains(&0)).then(|| OsStr::from_bytes(bytes))
 }
 
-/// The error of a write to a read-only file system.
-pub fn read_only_error() -> io::Error {
-    Errno::ROFS.into()
-}
-
 /// The error of a path with too many symbolic links.
 pub fn link_loop_error() -> io::Error {
     Errno::LOOP.into()

@@ -71,10 +71,6 @@ pub fn variable(bytes: &[u8]) -> Option<&OsStr> {
     str::from_utf8(bytes).ok().filter(|text| !text.contains('\0')).map(OsStr::new)
 }
 
-pub fn read_only_error() -> io::Error {
-    ErrorKind::ReadOnlyFilesystem.into()
-}
-
 pub fn link_loop_error() -> io::Error {
     io::Error::other("too many levels of symbolic links")
 }

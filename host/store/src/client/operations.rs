@@ -23,7 +23,7 @@ pub async fn need_versions(transport: &mut impl Transport) -> Result<Epoch, Stor
         let raised = transport.submit(Request::new(direct::encode_raise())).await;
         // The command has no visible effect, so an unknown outcome counts as a refusal.
         let unnoticed = |failed: CommandError| match failed.error {
-            StoreError::Failure(failure) => failure.unnoticed().into(),
+            StoreError::Failure(failure) => failure.without_effect().into(),
             error => error,
         };
         epoch = raised.map_err(unnoticed)?.epoch;

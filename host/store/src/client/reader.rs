@@ -5,7 +5,6 @@ use std::sync::Arc;
 use coracle::{Epoch, StateMachine as _};
 use coracle_machines::Refusal;
 use coracle_machines::store::{Answer, Cursor, MAX_SHOWN_BYTES, Query};
-use coracle_server::Failure;
 
 use super::Client;
 use crate::answers::Unmet;
@@ -69,7 +68,7 @@ impl Reader<'_> {
     ) -> Result<T, StoreError> {
         match self {
             Self::Store(store, _) => {
-                Ok(take(store.query(query)).ok_or_else(Failure::unknown_answer)?)
+                Ok(take(store.query(query)).ok_or_else(coracle_server::unknown_answer)?)
             }
             Self::Session(client) => client.ask(query, take),
         }

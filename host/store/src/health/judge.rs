@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use coracle::Version;
 use coracle::{Condition, NodeId, Part, PeerStatus, ProgressStatus, RoleName, Status};
 use coracle_server::address::place;
+use coracle_server::outdated;
 use coracle_server::{Cause, Diagnosis, Refusals, Report, Versions, Warning, accepted_keys};
 
 use super::{Health, Member, Problem};
@@ -91,8 +93,7 @@ impl Observed {
             _ => summary(&health),
         };
         let versions = Versions::of(self.members.iter().filter_map(|it| self.status_of(it)));
-        let strangers =
-            self.statuses.iter().filter_map(|it| place(&it.health?.outsiders.stranger?));
+        let strangers = self.statuses.iter().filter_map(|it| place(&it.outsiders.stranger?));
         let strangers =
             strangers.filter(|at| members.iter().all(|it| it.address != Some(*at))).collect();
         Health { members, versions, strangers, ..health }
@@ -117,7 +118,6 @@ impl Observed {
 
     fn describe(&self, member: &coracle::Member) -> Member {
         let (status, leader) = (self.status_of(member), self.leader());
-        let health = status.and_then(|status| status.health);
         let leads = leader.is_some_and(|leader| leader.leader == Some(member.member.id));
         let has_restarted = self.statuses.iter().any(|it| it.member.id == member.member.id);
         let up = status.is_some() || !has_restarted && (leads || self.is_heard(member));
@@ -141,12 +141,12 @@ impl Observed {
             up,
             state,
             behind: behind.filter(|_| !witness),
-            stored: health.map(|health| health.is_durable),
-            key: health.map(|health| health.key),
-            accepted_keys: health.as_ref().and_then(accepted_keys),
-            version: status.map(|status| status.version().to_string()),
+            stored: status.map(|status| status.is_durable),
+            key: status.map(|status| status.key),
+            accepted_keys: status.and_then(accepted_keys),
+            version: status.map(|status| status.version.to_string()),
             level: status.filter(|_| !witness).map(|it| it.upgrade.map_or(1, |it| it.known)),
-            certificate_expires: health.and_then(|health| health.stale.certificate_expires),
+            certificate_expires: status.and_then(|status| status.stale.certificate_expires),
             refused_certificates: status.and_then(Refusals::of).filter(|it| it.seconds_ago < DAY),
         }
     }
@@ -162,7 +162,7 @@ impl Observed {
             .iter()
             .filter(|(listed, it)| it.up && !self.status_of(listed).is_some_and(is_stuck));
         // Any server may lead next, with its own setting.
-        let copies = self.statuses.iter().filter_map(|it| Some(it.witness?.least_copies)).max();
+        let copies = self.statuses.iter().map(|it| it.least_copies).max();
         let copies = copies.filter(|_| voters.iter().any(|(_, it)| it.witness)).unwrap_or(1).max(1);
         let servers = able.clone().filter(|(_, it)| !it.witness).count();
         let spare_servers = servers.saturating_sub(copies.into());
@@ -185,9 +185,7 @@ impl Observed {
 
     /// Whether a member gets datagrams with another key from this one's address.
     fn has_other_key(&self, id: NodeId) -> bool {
-        self.statuses
-            .iter()
-            .any(|it| it.health.is_some_and(|it| it.outsiders.other_key == Some(id)))
+        self.statuses.iter().any(|it| it.outsiders.other_key == Some(id))
     }
 
     fn no_leader(&self, has_rival: bool) -> Problem {
@@ -240,13 +238,12 @@ impl Observed {
         } else if leader.is_some() && status.condition == Condition::CatchingUp {
             add(Diagnosis::CatchingUp, " is catching up");
         }
-        let stores = |status: &Status| status.health.is_some_and(|health| health.is_durable);
-        if member.stored == Some(false) && self.statuses.iter().any(stores) {
+        let stores = |status: &Status| status.is_durable;
+        if status.version < Version::OLDEST_SUPPORTED {
+            // Its status may lack the other fields.
+            add(Diagnosis::UnsafeVersion, &format!(" {}", outdated(status.version)));
+        } else if member.stored == Some(false) && self.statuses.iter().any(stores) {
             add(Diagnosis::NotStored, " stores nothing, unlike the others");
-        }
-        if status.version().lacks_safety_fixes() {
-            let text = format!(" runs {}, which predates important safety fixes", status.version());
-            add(Diagnosis::UnsafeVersion, &text);
         }
         problems.extend(certificate_problem(status));
         problems.into_iter().map(|problem| problem.at(member.id)).collect()
@@ -254,10 +251,8 @@ impl Observed {
 
     /// Whether a member that had a data directory now runs without one.
     fn lacks_directory(&self, listed: &coracle::Member) -> bool {
-        let stores_nothing = |status: &Status| {
-            status.member.id == listed.member.id
-                && status.health.is_some_and(|health| !health.is_durable)
-        };
+        let stores_nothing =
+            |status: &Status| status.member.id == listed.member.id && !status.is_durable;
         listed.member.incarnation.is_stored() && self.statuses.iter().any(stores_nothing)
     }
 
@@ -304,8 +299,7 @@ fn summary(health: &Health) -> String {
 
 /// Judges by the node's own clock.
 fn certificate_problem(status: &Status) -> Option<Problem> {
-    let health = status.health?;
-    let left = health.stale.certificate_expires?.checked_sub(health.date?);
+    let left = status.stale.certificate_expires?.checked_sub(status.date?);
     let when = match left {
         None => "has expired".to_owned(),
         Some(left) if left < 2 * DAY => format!("expires in {} h", left / 3600),

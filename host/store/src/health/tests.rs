@@ -1,6 +1,6 @@
 use coracle::{
     Condition, Counters, EntryId, Epoch, Incarnation, Index, Limits, LogSize, MemberId, NodeId,
-    PeerStatus, ProgressStatus, Sizes, Term, Ticks, Upgrade, Witnessing,
+    PeerStatus, ProgressStatus, Sizes, Term, Ticks, Upgrade, Version,
 };
 use coracle_server::address::{encode, loopback};
 
@@ -13,8 +13,8 @@ fn name(id: u16) -> MemberId {
 }
 
 fn status(id: u16) -> Status {
-    let (mut health, mut upgrade) = (coracle::Health::default(), Upgrade::default());
-    (health.is_durable, health.date, upgrade.known) = (true, Some(TODAY), 3);
+    let mut upgrade = Upgrade::default();
+    upgrade.known = 3;
     Status {
         member: name(id),
         epoch: Epoch(7),
@@ -34,10 +34,10 @@ fn status(id: u16) -> Status {
         expected: 3,
         answered: 2,
         counters: Counters::default(),
-        health: Some(health),
+        is_durable: true,
+        date: Some(TODAY),
         upgrade: Some(upgrade),
-        witness: Some(Witnessing::default()),
-        crowding: None,
+        ..Status::default()
     }
 }
 
@@ -56,10 +56,6 @@ fn judged(count: u16, fault: impl FnOnce(&mut Observed)) -> String {
     let health = observed.judge().concluded();
     let kinds: Vec<_> = health.problems.iter().map(|problem| problem.kind).collect();
     format!("{} {} {}", health.verdict, health.survives, kinds.join(" ")).trim_end().to_owned()
-}
-
-fn health_of(observed: &mut Observed, place: usize) -> &mut coracle::Health {
-    observed.statuses[place].health.as_mut().unwrap()
 }
 
 #[test]
@@ -97,7 +93,7 @@ fn recovery_is_not_the_first_advice_if_members_were_started_without_their_direct
                 let stored = Incarnation(0xd15c << 48 | 1);
                 assert!(stored.is_stored());
                 observed.members[place].member.incarnation = stored;
-                health_of(observed, place).is_durable = has_directory;
+                observed.statuses[place].is_durable = has_directory;
                 let status = &mut observed.statuses[place];
                 (status.role, status.condition) = (RoleName::Blank, Condition::Blank);
             }
@@ -138,8 +134,8 @@ fn a_member_that_only_the_leader_reaches_is_up() {
 
 #[test]
 fn a_voter_that_cannot_acknowledge_counts_as_failed() {
-    assert_eq!(judged(3, |it| health_of(it, 1).is_full = true), "WARNING 0 disk_full");
-    assert_eq!(judged(3, |it| health_of(it, 0).is_full = true), "CRITICAL 0 disk_full");
+    assert_eq!(judged(3, |it| it.statuses[1].is_full = true), "WARNING 0 disk_full");
+    assert_eq!(judged(3, |it| it.statuses[0].is_full = true), "CRITICAL 0 disk_full");
     assert_eq!(judged(3, |it| it.statuses[2].leader = None), "WARNING 0 member_cut_off");
     let lagging = judged(3, |it| it.statuses[2].condition = Condition::CatchingUp);
     assert_eq!(lagging, "WARNING 0 catching_up");
@@ -152,7 +148,7 @@ fn two_servers_that_need_two_copies_survive_no_failure() {
     let pair = |copies| {
         judged(3, |it| {
             it.members[2].sizes = Sizes::witness(1200);
-            it.statuses[1].witness.as_mut().unwrap().least_copies = copies;
+            it.statuses[1].least_copies = copies;
         })
     };
     assert_eq!([pair(1), pair(2)], ["OK 1", "WARNING 0 no_redundancy"]);
@@ -160,41 +156,23 @@ fn two_servers_that_need_two_copies_survive_no_failure() {
 
 #[test]
 fn differences_between_members_are_warnings() {
-    assert_eq!(judged(3, |it| health_of(it, 1).key = 53), "WARNING 1 mixed_keys");
+    assert_eq!(judged(3, |it| it.statuses[1].key = 53), "WARNING 1 mixed_keys");
     assert_eq!(judged(3, |it| it.statuses[1].upgrade = None), "WARNING 1 mixed_versions");
-    assert_eq!(judged(3, |it| health_of(it, 1).is_durable = false), "WARNING 1 not_stored");
-}
-
-/// Changes a status into one that ends after this many of its optional fields, as old ones do.
-fn truncate(status: &mut Status, fields: usize) {
-    let mut bytes = postcard::to_vec(&*status).unwrap();
-    let first = (status.health.unwrap(), status.upgrade.unwrap(), status.witness.unwrap());
-    if fields > 0 {
-        postcard::to_extend(&(first, coracle::Crowding::default()), &mut bytes).unwrap();
-    }
-    if fields > 4 {
-        bytes.extend([0; 6]);
-    }
-    *status = Status::decode(&bytes).unwrap();
+    assert_eq!(judged(3, |it| it.statuses[1].is_durable = false), "WARNING 1 not_stored");
 }
 
 #[test]
-fn only_a_version_without_the_safety_fixes_is_a_warning() {
-    let with = |fields| {
-        judged(3, |it| {
-            it.statuses[1].limits.members.bound = 9;
-            truncate(&mut it.statuses[1], fields);
-        })
-    };
-    assert_eq!(with(0), "WARNING 1 unsafe_version mixed_versions");
-    assert_eq!(with(4), "WARNING 1 unsafe_version");
-    assert_eq!(with(6), "OK 1");
+fn a_version_before_the_previous_release_is_a_warning() {
+    let with = |numbers| judged(3, |it| it.statuses[1].version = Version::new(numbers));
+    assert_eq!(with([0, 1, 0]), "WARNING 1 unsafe_version");
+    assert_eq!(with([0, 1, 2]), "WARNING 1 unsafe_version");
+    assert_eq!(with([0, 1, 3]), "OK 1");
     assert_eq!(judged(3, |it| it.statuses[1].upgrade.as_mut().unwrap().known = 4), "OK 1");
 }
 
 #[test]
 fn a_certificate_is_a_warning_from_14_days_and_critical_from_2() {
-    let expiring = |at| judged(3, |it| health_of(it, 1).stale.certificate_expires = Some(at));
+    let expiring = |at| judged(3, |it| it.statuses[1].stale.certificate_expires = Some(at));
     assert_eq!(expiring(TODAY + 14 * 86_400), "OK 1");
     assert_eq!(expiring(TODAY + 14 * 86_400 - 1), "WARNING 1 certificate");
     assert_eq!(expiring(TODAY + 2 * 86_400 - 1), "CRITICAL 1 certificate");

@@ -224,7 +224,12 @@ fn run(feed: &Weak<Feed>, member: &Handle<Store>, signals: &Receiver<()>) {
         }
         // Silence on a member that is cut off would look like "no changes".
         if lock(&confirmed).elapsed() >= MAX_SILENCE {
-            return feed.fail(&Failure::Refused("the cluster does not answer".to_owned()).into());
+            return feed.fail(
+                &Failure::Refused(
+                    coracle_server::Reason::Timeout.because("the cluster does not answer"),
+                )
+                .into(),
+            );
         }
         if checked.elapsed() >= CHECK_INTERVAL {
             checked = Instant::now();

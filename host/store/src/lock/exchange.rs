@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use coracle::{Epoch, Status};
 use coracle_machines::store::{Answer, Query};
-use coracle_server::{Failure, Session};
+use coracle_server::Session;
 
 use super::{Ask, Contender, Question, Reply, Trouble, agreed_date};
 use crate::StoreError;
@@ -69,7 +69,8 @@ impl Exchange {
                     Ok((reader.ask(&query, |answer| Some(encode(&answer)))?, reader.epoch()))
                 });
                 (*answer, epoch) = read.await?;
-                let answer = postcard::from_bytes(answer).map_err(|_| Failure::unknown_answer())?;
+                let answer =
+                    postcard::from_bytes(answer).map_err(|_| coracle_server::unknown_answer())?;
                 Ok(Reply::Answered(epoch, answer))
             }
             Ask::Status => {
@@ -92,7 +93,7 @@ impl Exchange {
     ) -> Result<Duration, StoreError> {
         let mut all = transport.fetch(move |it| Ok(session(it)?.statuses(limit)?)).await?;
         all.retain(|status| status.epoch == known.epoch && status.member.id != known.member.id);
-        let dates = all.iter().chain([&known]).filter_map(|status| status.health?.date);
+        let dates = all.iter().chain([&known]).filter_map(|status| status.date);
         let dates: Vec<_> = dates.map(Duration::from_secs).collect();
         let own = match self.date_origin {
             Some(origin) => origin.saturating_add(transport.now()),

@@ -9,7 +9,6 @@ use coracle_server::service::{convert, digest};
 
 use super::journal::Record;
 use super::reference::{Reference, rows_digest};
-use crate::cluster::INJECTED;
 use crate::ledger::Ledger;
 
 pub struct Journaled<D> {
@@ -153,7 +152,10 @@ impl<D: Database<Command: Debug>> Database for Journaled<D> {
             None if imported.is_ok() => {
                 Err("`import` must return the error of `Import::read`".into())
             }
-            None => Err(INJECTED.into()),
+            None => {
+                Ledger::with(|ledger| ledger.cut_off.insert(self.id));
+                Err(INJECTED.into())
+            }
         }
     }
 }
@@ -174,3 +176,5 @@ const NOT_ROLLED_BACK: &str = "a transaction that fails must leave nothing behin
 const IMPORTED: &str = "`import` must delete all earlier data, and store every row";
 const REOPENED: &str = "a database that is dropped and opened again must keep what it has synced";
 const NO_BOOKMARK: &str = "`bookmarks` lacks the last bookmark: `apply` must store it, and commit";
+
+const INJECTED: &str = "the simulation has cut the power in this import";

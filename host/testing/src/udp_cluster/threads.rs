@@ -99,7 +99,7 @@ impl<M: ThreadMachine> UdpCluster<Handle<M>> {
     /// If it is refused, or gets no answer within the [timeout](Self::set_timeout).
     #[track_caller]
     pub fn command(&self, command: M::Command<'_>) -> Result<M::Response, Failure> {
-        let unsent = |why| Failure::Refused(format!("the command cannot be encoded: {why}"));
+        let unsent = |why| Failure::refused(format!("the command cannot be encoded: {why}"));
         let outcome = lock(&self.client).change(encode(&command).map_err(unsent)?);
         self.unless_troubled(outcome).map(|(_, response)| response)
     }
@@ -121,7 +121,7 @@ impl<M: ThreadMachine> UdpCluster<Handle<M>> {
                 let value = look(node.machine());
                 snapshot_digest(node.machine()).map(|digest| Reading { applied, digest, value })
             });
-            reading.wait()?.map_err(Failure::Refused)
+            reading.wait()?.map_err(Failure::refused)
         })
     }
 }

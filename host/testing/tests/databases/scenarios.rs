@@ -17,7 +17,7 @@ fn two_servers_and_a_witness_survive_the_loss_of_each() {
             site.write(10);
             // A slow worker can fill its small log, and the leader then goes on with one copy.
             site.sim.sleep(2 * SECOND);
-            assert_eq!(site.status(site.leader()).witness.unwrap().copies, Some(2));
+            assert_eq!(site.status(site.leader()).copies, Some(2));
             site.sim.crash(id);
             site.write(150);
             if round == 3 {
@@ -43,7 +43,7 @@ fn a_server_that_is_still_importing_takes_over_with_a_witness() {
         site.sim.stall_worker(2, 10 * SECOND);
         site.sim.sleep(3 * SECOND);
         site.write(5);
-        assert_eq!(site.status(1).witness.unwrap().copies, Some(2));
+        assert_eq!(site.status(1).copies, Some(2));
         assert_eq!(site.imports(), 0);
         site.sim.crash(1);
         site.write(KEYS);
@@ -131,7 +131,7 @@ fn every_voter_tries_an_export_and_a_failure_is_not_taken_for_a_full_disk() {
         assert_eq!((site.leader(), site.logged("exports its rows")), (3, 3));
         assert_eq!((site.logged("no room"), site.logged("is full")), (0, 0));
         for id in [1, 2] {
-            assert_eq!(site.status(id).health.unwrap().full_for.0, 0);
+            assert_eq!(site.status(id).full_for.0, 0);
         }
         site.check(4);
     });
@@ -148,7 +148,7 @@ fn a_former_leader_notices_the_space_that_its_export_has_lacked() {
         site.sim.limit_disk(1, Some(0));
         site.sim.start(3);
         site.sim.until("it has imported", || site.imports() == 1);
-        let full_for = || site.status(1).health.unwrap().full_for.0;
+        let full_for = || site.status(1).full_for.0;
         assert!(full_for() > 0);
         site.sim.limit_disk(1, None);
         site.sim.sleep(10 * SECOND);

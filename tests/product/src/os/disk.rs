@@ -24,7 +24,7 @@ pub fn restore<M: StateMachine>(
     machine: M,
     last: EntryId,
 ) -> Result<EntryId, Failure> {
-    check_room(path).map_err(|error| Failure::Refused(error.to_string()))?;
+    check_room(path).map_err(|error| Failure::refused(error.to_string()))?;
     let seed = kernel().sim.net().seed();
     restore.seed(seed).run(machine, last)
 }

@@ -180,7 +180,7 @@ impl Run {
             };
             // A new leader counts every server, even before they have the entries of earlier terms.
             let is_in_term = |id| self.sim.status(id).is_some_and(|it| it.last.term == leader.term);
-            let copies = leader.witness.and_then(|it| it.copies).map(usize::from);
+            let copies = leader.copies.map(usize::from);
             copies == Some(servers.len()) && servers.iter().copied().all(is_in_term)
         });
     }

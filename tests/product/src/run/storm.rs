@@ -75,7 +75,7 @@ impl Run {
     /// These alarms tell an operator to stop or wipe a node, so a storm must not raise them.
     fn check_alarms(&self) {
         for id in self.members() {
-            let Some(health) = self.sim.status(id).and_then(|status| status.health) else {
+            let Some(status) = self.sim.status(id) else {
                 continue;
             };
             let has_another = (1..).take(self.sim.machines()).any(|id| self.sim.is_foreign(id));
@@ -83,11 +83,11 @@ impl Run {
             let may_meet_another = has_another || had_second || self.may_lose_data.get();
             let was_restored =
                 |id| excuses::RESTORED_ALARM.covers(self.restored.borrow().contains(&id));
-            if health.rolled_back.is_some_and(|it| !was_restored(it.0))
-                || health.other_cluster.is_some()
+            if status.rolled_back.is_some_and(|it| !was_restored(it.0))
+                || status.other_cluster.is_some()
                     && !excuses::OTHER_CLUSTER_ALARM.covers(may_meet_another)
             {
-                self.sim.fail(format!("node {id} raises a false alarm: {health:?}"));
+                self.sim.fail(format!("node {id} raises a false alarm: {status:?}"));
             }
         }
     }

@@ -107,15 +107,6 @@ fn the_list_of_a_server_without_an_address_is_current() {
 }
 
 #[test]
-fn a_witness_may_be_added_to_a_server_without_an_address() {
-    without_an_address(|sim, _| {
-        let mut client = sim.client(&[1]);
-        let list = client.session().members().unwrap();
-        client.session().check_knows_witnesses(&list).unwrap();
-    });
-}
-
-#[test]
 fn a_removed_node_ends_although_its_leader_has_no_address() {
     without_an_address(|sim, spec| {
         let entry = Entry::Joins { via: vec![1], is_voter: true };

@@ -35,7 +35,7 @@ fn a_store_with_an_extra_key_raises_the_alarm() {
         sim.configure(wrong, |spec| spec.launcher = damaged.launcher);
         sim.start(wrong);
         until_logged(sim, leader, ALARM);
-        let other = |id| sim.status(id)?.health?.diverged_from;
+        let other = |id| sim.status(id)?.diverged_from;
         sim.until("they name each other", || {
             [leader, wrong].map(other) == [wrong, leader].map(|id| Some(NodeId(id)))
         });

@@ -173,8 +173,8 @@ fn a_disk_that_was_full_does_not_hide_one_that_hangs() {
     Sim::test(|sim| {
         trio(sim);
         let [mut full, mut hung] = others(until_leader(sim)).map(|id| status(sim, id));
-        full.health.as_mut().unwrap().is_full = true;
-        hung.health.as_mut().unwrap().unwritten_for = Ticks(5_000_000);
+        full.is_full = true;
+        hung.unwritten_for = Ticks(5_000_000);
         let disk = |node, is_full| Some(Cause::Disk { node, is_full });
         assert_eq!(Cause::of(&[], &[full, hung]), disk(hung.member.id, false));
         assert_eq!(Cause::of(&[], &[hung, full, full]), disk(full.member.id, true));

@@ -283,7 +283,7 @@ fn a_follower_without_space_for_the_snapshot_reports_a_full_disk() {
         (1..=3).for_each(|round| rewrite(sim, round));
         sim.start(3);
         sim.limit_disk(3, Some(KEYS * VALUE_BYTES / 2));
-        let is_full = || status(sim, 3).health.unwrap().is_full;
+        let is_full = || status(sim, 3).is_full;
         sim.until("it refuses", || counters(sim, 3).snapshots_too_large > 0);
         for _ in 0..30 {
             sim.sleep(SECOND);

@@ -59,7 +59,9 @@ fn a_survivor_that_never_leads_is_recovered_while_it_runs_unless_a_majority_answ
         sim.kill(leader);
         sim.sleep(2 * SECOND);
         let recover = || sim.client(&[survivor]).session().found_alone(status(sim, survivor).epoch);
-        assert!(matches!(recover(), Err(Failure::Refused(why)) if why.contains("majority")));
+        assert!(
+            matches!(recover(), Err(Failure::Refused(why)) if why.to_string().contains("majority"))
+        );
         until_logged(sim, survivor, "none is elected. It runs with --never-lead");
         sim.kill(other);
         sim.sleep(4 * SECOND);

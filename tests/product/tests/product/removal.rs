@@ -173,7 +173,7 @@ fn a_recruit_that_has_missed_its_admission_and_applies_nothing_stays_removed() {
 fn add(sim: &Sim, through: u32) -> Result<Index, Failure> {
     let status = sim.client(&[4]).session().status(0).unwrap();
     let (member, address) = (status.member, sim.address(4));
-    let sizes = match status.witness.unwrap().is_witness {
+    let sizes = match status.is_witness {
         true => Sizes::witness(DATAGRAM_BYTES),
         false => sim.members_at(through)[0].sizes,
     };
@@ -204,7 +204,9 @@ fn a_node_keeps_waiting_when_adding_it_fails_and_can_be_added_again() {
 
             add(sim, until_leader(sim)).unwrap();
             until_voters(sim, &[1, 2, 3, 4]);
-            assert!(matches!(add(sim, 1), Err(Failure::Refused(why)) if why.contains("already")));
+            assert!(
+                matches!(add(sim, 1), Err(Failure::Refused(why)) if why.to_string().contains("already"))
+            );
             sim.sleep(Duration::from_secs(1));
             remove(sim, 4);
             until_removed(sim, 4);

@@ -60,7 +60,7 @@ fn a_redundant_change_is_refused_even_when_answers_are_lost() {
             for _ in 0..10 {
                 let mut client = sim.client(&[1, 2, 3]);
                 client.session().limit(20 * SECOND);
-                let refusal = Failure::Refused(why.to_owned());
+                let refusal = Failure::refused(why.to_owned());
                 assert_eq!(client.session().change_members(change), Err(refusal));
             }
         }
@@ -73,7 +73,7 @@ fn nothing_is_said_to_have_happened_to_a_stranger_when_answers_are_lost() {
         // After an election the outcome would rightly be unknown.
         sim.cluster(3, &slow_elections());
         sim.set_conditions(LinkConditions { lost: 250, ..FAIR });
-        let refusal = Failure::Refused("no member has this id".to_owned());
+        let refusal = Failure::refused("no member has this id");
         for _ in 0..20 {
             let mut client = sim.client(&[1, 2, 3]);
             let session = client.session();

@@ -133,10 +133,7 @@ fn a_leader_with_syncs_of_a_second_and_a_half_serves_and_does_not_call_its_disk_
             let watcher = sim.clone();
             sim.spawn(move || {
                 loop {
-                    assert!(
-                        !status(&watcher, 1).health.unwrap().is_full,
-                        "the status calls it full"
-                    );
+                    assert!(!status(&watcher, 1).is_full, "the status calls it full");
                     watcher.sleep(Duration::from_millis(50));
                 }
             });

@@ -119,7 +119,7 @@ impl<'a> Script<'a> {
             self.sim.say(format_args!("node {id} is to lead"));
             let mut client = self.client();
             self.sim.until("it leads", || match client.session().transfer(Some(NodeId(id))) {
-                Err(Failure::Refused(why)) if why.contains("up to date") => false,
+                Err(Failure::Refused(why)) if why.to_string().contains("up to date") => false,
                 result => result.expect("a transfer") == NodeId(id),
             });
         }

@@ -12,7 +12,7 @@ use crate::{
 
 /// Waits until a server leads with this number of copies.
 fn leader_with(sim: &Sim, copies: u8) -> u32 {
-    let has_them = |id: &u32| status(sim, *id).witness.is_some_and(|it| it.copies == Some(copies));
+    let has_them = |id: &u32| status(sim, *id).copies == Some(copies);
     sim.until("a server leads with these copies", || sim.leader().filter(has_them).is_some());
     sim.leader().unwrap()
 }

@@ -403,7 +403,7 @@ impl Run {
             let is_member = members.iter().any(|member| member.member == raft.member());
             is_member && raft.hard_state().epoch == epoch && !raft.is_witness()
         });
-        let was_crowded = peer.raft().status().crowding.is_some_and(|it| it.times > 0);
+        let was_crowded = peer.raft().status().crowding.times > 0;
         let mut all = self.hosts.iter().filter_map(|host| Some(host.peer.as_ref()?.raft()));
         let is_one_out = all.any(|raft| members.iter().all(|it| it.member != raft.member()));
         let (mut taken, mut is_behind) = (0, was_crowded && is_one_out);

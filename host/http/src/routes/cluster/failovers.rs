@@ -69,7 +69,7 @@ impl Failovers {
             self.history().see_leader(leader, status.term.0);
             let position = Some((status.epoch, status.commit));
             // A witness holds no data, and often has a slow link.
-            let is_witness = status.witness.is_some_and(|it| it.is_witness);
+            let is_witness = status.is_witness;
             let may_have_locks = status.upgrade.is_some_and(|upgrade| upgrade.level >= 2);
             if position == read_at || is_witness || !may_have_locks {
                 continue;

@@ -113,8 +113,7 @@ fn write_limits(page: &mut Page, status: &Status) {
 }
 
 fn write_storage(page: &mut Page, status: &Status) {
-    let Some(health) = status.health else { return };
-    let (stored, full) = (u8::from(health.is_durable), u8::from(health.is_full));
+    let (stored, full) = (u8::from(status.is_durable), u8::from(status.is_full));
     page.gauge("coracle_storage_durable", "Whether the node stores its state.", stored);
     page.gauge(
         "coracle_storage_full",
@@ -122,15 +121,15 @@ fn write_storage(page: &mut Page, status: &Status) {
         full,
     );
     for (name, help, span) in [
-        ("storage_full", "How long the node has been out of space.", health.full_for),
-        ("storage_unwritten", "Age of the oldest write under way.", health.unwritten_for),
-        ("leaderless", "How long no leader has been known.", health.leaderless_for),
+        ("storage_full", "How long the node has been out of space.", status.full_for),
+        ("storage_unwritten", "Age of the oldest write under way.", status.unwritten_for),
+        ("leaderless", "How long no leader has been known.", status.leaderless_for),
     ] {
         page.gauge(&format!("coracle_{name}_seconds"), help, Seconds(span.0));
     }
     let help = "The name of the key that seals datagrams; 0 if they are not sealed.";
-    page.gauge("coracle_key", help, health.key);
-    let keys = accepted_keys(&health).into_iter().flatten().map(|key| (key, 1));
+    page.gauge("coracle_key", help, status.key);
+    let keys = accepted_keys(status).into_iter().flatten().map(|key| (key, 1));
     let help = "1 for each key that the node accepts; the key 0 stands for unsealed datagrams.";
     page.gauges(("coracle_key_accepted", help), "key", keys);
     let refused = Refusals::of(status).map_or(0, |it| it.count);
@@ -143,12 +142,10 @@ fn write_upgrade(page: &mut Page, status: &Status) {
         page.gauge("coracle_level", "The level of commands in use.", upgrade.level);
         page.gauge("coracle_level_known", "The latest level that the node knows.", upgrade.known);
     }
-    if let Some(witness) = status.witness {
-        let is_witness = u8::from(witness.is_witness);
-        page.gauge("coracle_witness", "Whether the node votes without data.", is_witness);
-        if let Some(copies) = witness.copies {
-            page.gauge("coracle_copies", "Servers that hold new commands.", copies);
-        }
+    let is_witness = u8::from(status.is_witness);
+    page.gauge("coracle_witness", "Whether the node votes without data.", is_witness);
+    if let Some(copies) = status.copies {
+        page.gauge("coracle_copies", "Servers that hold new commands.", copies);
     }
 }
 

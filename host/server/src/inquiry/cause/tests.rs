@@ -1,6 +1,5 @@
 use coracle::{
-    Address, Condition, EntryId, Health, Incarnation, Index, LogSize, MemberId, Sizes, Term, Ticks,
-    Witnessing,
+    Address, Condition, EntryId, Incarnation, Index, LogSize, MemberId, Sizes, Term, Ticks,
 };
 
 use super::*;
@@ -23,18 +22,14 @@ impl Trio {
             };
             let address = encode(loopback(id));
             trio.members.push(Member { address, ..Member::voter(member, sizes) });
-            let mut health = Health::default();
-            health.is_durable = true;
-            let mut witnessing = Witnessing::default();
-            witnessing.is_witness = id == 3;
             trio.statuses.push(Status {
                 member,
                 role: RoleName::Follower,
                 leader: None,
                 base: entry(5),
                 last: entry(10),
-                health: Some(health),
-                witness: Some(witnessing),
+                is_durable: true,
+                is_witness: id == 3,
                 ..crate::report::tests::status()
             });
         }
@@ -43,10 +38,6 @@ impl Trio {
 
     fn node(&mut self, id: u32) -> &mut Status {
         self.statuses.iter_mut().find(|status| status.member.id.0 == id).unwrap()
-    }
-
-    fn health(&mut self, id: u32) -> &mut Health {
-        self.node(id).health.as_mut().unwrap()
     }
 
     fn stop(&mut self, id: u32) {
@@ -86,7 +77,7 @@ fn a_hopeless_server_proves_a_loss_only_if_it_is_not_behind_a_witness() {
 #[test]
 fn never_lead_is_the_cause_only_while_a_majority_answers_and_no_other_server_can_get_the_log() {
     let mut trio = Trio::new();
-    trio.health(1).never_leads = true;
+    trio.node(1).never_leads = true;
     trio.node(2).last = entry(5);
     assert_eq!(trio.cause(), Some(Cause::NoLeader), "node 2 can borrow the rest");
     trio.node(2).last = entry(4);
@@ -100,7 +91,7 @@ fn never_lead_is_the_cause_only_while_a_majority_answers_and_no_other_server_can
 #[test]
 fn a_server_that_knows_of_no_majority_cannot_borrow_the_log_of_one_that_never_leads() {
     let mut trio = Trio::new();
-    trio.health(1).never_leads = true;
+    trio.node(1).never_leads = true;
     trio.node(2).last = entry(5);
     trio.node(2).condition = Condition::Hopeless;
     assert_eq!(trio.cause(), Some(Cause::NoLeader), "with a loan it gets the witness's vote");
@@ -132,8 +123,8 @@ fn another_node_with_the_same_id_does_not_hide_that_a_member_is_current() {
 #[test]
 fn never_lead_is_named_beside_a_hung_disk_only_if_lifting_it_helps() {
     let mut trio = Trio::new();
-    trio.health(1).never_leads = true;
-    trio.health(2).unwritten_for = Ticks(20_000_000);
+    trio.node(1).never_leads = true;
+    trio.node(2).unwritten_for = Ticks(20_000_000);
     assert_eq!(trio.cause(), Some(Cause::Disk { node: NodeId(2), is_full: false }));
     let advice = ", and node 1 could lead, but it runs with --never-lead: restart it without";
     assert!(trio.other_faults().starts_with(advice), "{}", trio.other_faults());
@@ -142,6 +133,6 @@ fn never_lead_is_named_beside_a_hung_disk_only_if_lifting_it_helps() {
     trio.node(1).last = entry(9);
     assert_eq!(trio.other_faults(), "", "the witness would refuse its vote");
     trio.node(1).last = entry(10);
-    trio.health(3).unwritten_for = Ticks(20_000_000);
+    trio.node(3).unwritten_for = Ticks(20_000_000);
     assert_eq!(trio.other_faults(), "", "the witness could not store its vote");
 }

@@ -128,7 +128,7 @@ impl Stranded {
             .iter()
             .filter(|member| member.part.is_in_new_half() && !member.is_witness())
             .filter_map(|member| status_of(member, statuses))
-            .partition(|status| status.health.is_some_and(|health| health.never_leads));
+            .partition(|status| status.never_leads);
         let witnessed = last_witnessed(statuses);
         let is_lost = |server: &Status| State::of_status(server, witnessed) == State::Lost;
         let can_lend = |lender: &&Status| {
@@ -148,7 +148,7 @@ impl Stranded {
 
     /// The cause that names the one with the newest log.
     pub fn cause(&self) -> Cause {
-        let is_durable = self.newest.health.is_some_and(|health| health.is_durable);
+        let is_durable = self.newest.is_durable;
         Cause::NeverLeads { node: self.newest.member.id, is_durable }
     }
 
@@ -169,7 +169,7 @@ fn last_witnessed(statuses: &[Status]) -> EntryId {
 }
 
 pub fn is_witness(status: &Status) -> bool {
-    status.witness.is_some_and(|witnessing| witnessing.is_witness)
+    status.is_witness
 }
 
 fn status_of<'a>(member: &Member, statuses: &'a [Status]) -> Option<&'a Status> {

@@ -37,7 +37,7 @@ impl Copies {
                 some(copies)
             );
         }
-        let least = raft.status().witness.map_or(1, |witness| usize::from(witness.least_copies));
+        let least = usize::from(raft.status().least_copies);
         let then = match copies < least {
             true => format!(
                 "it accepts no commands until another one is back, since {least} copies are required"

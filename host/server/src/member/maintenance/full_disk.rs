@@ -39,9 +39,7 @@ impl FullDisk {
         let is_new = leads && committed.term < raft.term();
         self.new_since = is_new.then(|| self.new_since.unwrap_or(now));
         let is_blocked = self.new_since.is_some_and(|since| now.since(since) >= self.tolerance);
-        let is_full = leads
-            && node.storage().full_for() >= self.tolerance
-            && node.status().health.is_some_and(|health| health.is_full);
+        let is_full = leads && node.storage().full_for() >= self.tolerance && node.status().is_full;
         if !is_full && !is_blocked {
             self.survey.cancel();
             return;
@@ -53,7 +51,7 @@ impl FullDisk {
         let mut others: Vec<&Status> = told.values().filter(|it| it.epoch == epoch).collect();
         others.sort_by_key(|it| raft.has_failed_to_succeed(it.member.id));
         let id = raft.member().id;
-        let may_lead = |it: &Status| !is_witness(it) && !it.health.is_some_and(|it| it.never_leads);
+        let may_lead = |it: &Status| !is_witness(it) && !it.never_leads;
         let mut able =
             others.iter().filter(|it| has_room(it) && may_lead(it)).map(|it| it.member.id);
         if is_blocked && let Some(to) = median(node, &others) {
@@ -80,7 +78,7 @@ fn median<M: StateMachine>(node: &HostNode<M>, others: &[&Status]) -> Option<Nod
     let is_stuck = |it: &Status| {
         let refuses_snapshot =
             it.last.index < raft.base().index && it.counters.snapshots_too_large > 0;
-        let is_full = refuses_snapshot || it.health.is_some_and(|it| it.is_full);
+        let is_full = refuses_snapshot || it.is_full;
         !is_witness(it) && it.last < raft.last() && is_full
     };
     let count =
@@ -97,15 +95,15 @@ fn median<M: StateMachine>(node: &HostNode<M>, others: &[&Status]) -> Option<Nod
 }
 
 fn is_witness(status: &Status) -> bool {
-    status.witness.is_some_and(|it| it.is_witness)
+    status.is_witness
 }
 
 /// Whether a member would accept commands if it led.
 fn has_room(status: &Status) -> bool {
     status.condition == Condition::Ready
-        && status.health.is_some_and(|health| {
-            !health.is_full && health.full_for == Ticks(0) && health.unwritten_for < SLOW_WRITE
-        })
+        && !status.is_full
+        && status.full_for == Ticks(0)
+        && status.unwritten_for < SLOW_WRITE
 }
 
 /// The number of maximal election timeouts that the disk may be full. It often is for a moment.

@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 
 use coracle::{
-    Change, ChangeError, Index, Member, MemberId, NodeId, RoleName, StateMachine, Storage, Ticks,
+    Change, ChangeError, Index, MemberId, NodeId, RoleName, StateMachine, Storage, Ticks,
 };
 use log::{info, warn};
 
@@ -16,11 +16,11 @@ use crate::address::{encode, reached_from, server_names};
 use crate::environment::Network;
 use crate::failure::refusals::{change_error, may_follow_success};
 use crate::guards::name::Name;
-use crate::inquiry::{Inquiries, Listed, NoAnswer, Statuses, Task};
+use crate::inquiry::{Inquiries, Listed, NoAnswer, Task};
 use crate::member::contacts::Contacts;
 use crate::member::guards::vetting::check_cluster;
 use crate::platform::HostNode;
-use crate::report::{MemberList, check_knows_witnesses};
+use crate::report::MemberList;
 use crate::settings::{self, Settings};
 use crate::storage::{Note, first_line};
 
@@ -48,8 +48,6 @@ struct Survey {
     servers: Vec<SocketAddr>,
     /// The members, or why nobody answered.
     list: Result<MemberList, NoAnswer>,
-    /// Their statuses, if this member is the first witness.
-    told: Statuses,
 }
 
 impl Joining {
@@ -181,7 +179,7 @@ impl Joining {
         let failed =
             |kind, why: &str| io::Error::new(kind, format!("node {id} did not join: {why}"));
         if let Some(survey) = self.survey.poll() {
-            let Survey { servers, list, told } = survey.map_err(|error| match error.kind() {
+            let Survey { servers, list } = survey.map_err(|error| match error.kind() {
                 ErrorKind::AddrNotAvailable => failed(ErrorKind::TimedOut, &error.to_string()),
                 _ => error,
             })?;
@@ -198,10 +196,6 @@ impl Joining {
             };
             let (own, list) = own.zip(list).ok_or_else(|| failed(ErrorKind::Other, UNREACHABLE))?;
             check_predecessor(node, &list, own)?;
-            if raft.is_witness() {
-                check_knows_witnesses(&list, &told)
-                    .map_err(|why| failed(ErrorKind::Other, &why))?;
-            }
             members.into_iter().for_each(|(id, address)| contacts.meet(id, address));
             info!("Node {id} asks {} to join their cluster", self.names);
             let (sizes, is_voter) = (raft.sizes(), self.is_voter);
@@ -296,17 +290,7 @@ async fn take_survey(
         let checked = check_cluster(&inquiries, &servers, name.as_ref()).await;
         checked.map_err(|why| io::Error::other(format!("cannot join {names}: {why}")))?;
     }
-    let told = match &list {
-        Ok(list) if is_witness && !list.members.iter().any(Member::is_witness) => {
-            // A lone server that listens on all interfaces has no address in the list.
-            let listed = list.places().into_iter().map(|(_, address)| address);
-            let nodes: Vec<_> = listed.chain(servers.clone()).collect();
-            let statuses = inquiries.statuses(&nodes, STATUS_LIMIT).await.into_iter();
-            statuses.map(|(_, status)| (status.member.id, status)).collect()
-        }
-        Ok(_) | Err(_) => Statuses::new(),
-    };
-    Ok(Survey { servers, list, told })
+    Ok(Survey { servers, list })
 }
 
 /// The servers of a list that a socket at `listen` reaches.
@@ -338,8 +322,7 @@ fn check_predecessor<M: StateMachine>(
     own: SocketAddr,
 ) -> io::Result<()> {
     let id = node.raft().member().id;
-    list.check_place(id, own)
-        .map_err(|why| io::Error::other(format!("{why}; nothing happened")))?;
+    list.check_place(id, own).map_err(io::Error::other)?;
     let mut earlier = list.members.iter().map(|it| it.member).filter(|it| it.id == id);
     if !node.storage().is_durable() && earlier.any(|it| it.incarnation.is_stored()) {
         return Err(io::Error::other(format!(

@@ -273,7 +273,7 @@ impl Moving {
                 Ok(Ok(version)) => {
                     info!("The member list has the address of node {whose} (version {version})");
                 }
-                // A leader of an earlier version refuses it. The request is repeated.
+                // The request is repeated.
                 Ok(Err(why)) => debug!("node {whose} is at {address}: {}", change_error(why)),
                 Err(why) => debug!("node {whose} is at {address}: {why}"),
             }

@@ -3,6 +3,7 @@
 //! A follower acknowledges a snapshot before it imports it. If it were a voter then, an import that
 //! fails could cost the cluster its majority.
 
+use coracle::internal::Offload;
 use coracle::{Index, Member, Part, RoleName, StateMachine, Ticks};
 
 use super::survey::Survey;
@@ -30,7 +31,7 @@ impl Promotion {
         contacts: &Contacts,
         now: Ticks,
     ) {
-        if !node.machine().imports_snapshots() {
+        if !node.machine().offload().imports_snapshots() {
             return;
         }
         let is_recruit = |it: &Member| it.part == Part::Recruit && !it.is_witness();

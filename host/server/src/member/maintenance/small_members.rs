@@ -87,7 +87,7 @@ impl Fitting {
                 }
                 continue;
             };
-            let Some(memory) = status.health.and_then(|health| health.fixed_memory) else {
+            let Some(memory) = status.fixed_memory else {
                 *limits = Limits::None;
                 continue;
             };

@@ -5,6 +5,7 @@
 //! merely slow is slow everywhere, so the leader hands over only to a voter that has applied all
 //! commands of the running job. Part of them proves nothing, since members batch differently.
 
+use coracle::internal::Offload;
 use coracle::{Condition, Index, Part, RoleName, StateMachine, Status, Ticks};
 use log::warn;
 
@@ -38,7 +39,7 @@ impl StalledWorker {
         now: Ticks,
     ) {
         let id = node.raft().member().id;
-        let is_stalled = node.machine().stalled_for().is_some();
+        let is_stalled = node.machine().offload().stalled_for().is_some();
         match (std::mem::replace(&mut self.is_stalled, is_stalled), is_stalled) {
             (false, true) => warn!(
                 "Node {id} raises the alarm apply_stalled: it has made no progress since index {}",
@@ -49,10 +50,10 @@ impl StalledWorker {
         }
         let refused = node.raft().counters().snapshots_refused;
         self.lacks_export |= std::mem::replace(&mut self.refused, refused) != refused;
-        self.lacks_export &= node.machine().imports_snapshots()
+        self.lacks_export &= node.machine().offload().imports_snapshots()
             && node.raft().is_snapshot_needed_by_follower()
             && !node.raft().is_transfer_advancing();
-        let is_unfit = is_stalled || node.machine().is_importing() || self.lacks_export;
+        let is_unfit = is_stalled || node.machine().offload().is_importing() || self.lacks_export;
         if node.raft().role() != RoleName::Leader || !is_unfit {
             self.survey.cancel();
             return;
@@ -61,7 +62,7 @@ impl StalledWorker {
         let Some(statuses) = self.survey.poll(now, voters) else { return };
         let raft = node.raft();
         let (needed, why) = if is_stalled {
-            let last = node.machine().last_executing().unwrap_or(raft.applied().next());
+            let last = node.machine().offload().last_executing().unwrap_or(raft.applied().next());
             (last, "which has applied more commands")
         } else if self.lacks_export {
             (Index::ZERO, "which may be able to export its database")
@@ -72,7 +73,7 @@ impl StalledWorker {
             status.epoch == raft.hard_state().epoch
                 && status.applied >= needed
                 && status.condition == Condition::Ready
-                && !status.health.is_some_and(|health| health.never_leads)
+                && !status.never_leads
         };
         let mut ahead: Vec<_> = statuses.values().filter(is_ahead).collect();
         if self.lacks_export {

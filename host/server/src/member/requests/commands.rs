@@ -16,8 +16,8 @@ use rand_chacha::ChaCha8Rng;
 
 use super::share::{FLOOR, Share};
 use crate::address::server;
-use crate::failure::reason::Opening;
 use crate::failure::{Effect, Failure, not_started};
+use crate::failure::{Reason, Why, member_ended};
 use crate::handle::request::{Done, Ending};
 use crate::handle::submission::{Kind, Submission};
 use crate::limits::{DATAGRAM_BYTES, SHORT_BYTES};
@@ -139,12 +139,12 @@ impl Commands {
 
     /// Fails all commands for this reason.
     #[cold]
-    pub fn fail_all(&mut self, why: &str) {
-        self.give_up(Ticks::NEVER, &|_| why.to_owned());
+    pub fn fail_all(&mut self, why: &Why) {
+        self.give_up(Ticks::NEVER, &|_| why.clone());
     }
 
     #[inline(never)]
-    fn give_up(&mut self, now: Ticks, why: &dyn Fn(Ticks) -> String) {
+    fn give_up(&mut self, now: Ticks, why: &dyn Fn(Ticks) -> Why) {
         let progress_at = self.progress_at;
         let is_over = |caller: &Caller| caller.deadline(progress_at) <= now;
         // The client goes too: whoever gets the token takes over its session.
@@ -309,7 +309,7 @@ impl Commands {
             Some(client) => client,
             None => forked_client(&[server(self.own)], &mut self.random)
                 .map(LongClient::new)
-                .map_err(|error| Failure::Refused(error.to_string()))?,
+                .map_err(|error| Failure::refused(error.to_string()))?,
         };
         client.belong_to_member();
         if !submission.needs_copies {
@@ -319,7 +319,7 @@ impl Commands {
             Kind::Ordered | Kind::Unordered => client.command(bytes),
             Kind::Renewal => client.query(&bytes),
             Kind::Ticket => {
-                let none = || Failure::Refused("this is not a token".to_owned());
+                let none = || Failure::refused("this is not a token");
                 client.resume(&Ticket::decode(&bytes).ok_or_else(none)?)
             }
         };
@@ -359,7 +359,7 @@ impl Commands {
 /// Gives the callers of commands in flight their tokens.
 impl Drop for Commands {
     fn drop(&mut self) {
-        self.fail_all(Opening::MemberEnded.text());
+        self.fail_all(&member_ended());
     }
 }
 
@@ -396,14 +396,13 @@ impl Caller {
     }
 }
 
-/// The reason for an operation that has timed out.
-pub fn no_answer(limit: Ticks, leader: Option<NodeId>) -> String {
+/// The cause of an operation that has timed out.
+pub fn no_answer(limit: Ticks, leader: Option<NodeId>) -> Why {
     let seconds = Duration::from_micros(limit.0).as_secs_f32();
-    let unanswered = format!("{} {seconds} s", Opening::NoAnswerWithin);
-    match leader {
-        None => format!("{unanswered}: no leader is known"),
-        Some(leader) => format!("{unanswered} from node {leader}, the leader"),
-    }
+    Reason::Timeout.because(match leader {
+        None => format!("no answer within {seconds} s: no leader is known"),
+        Some(leader) => format!("no answer within {seconds} s from node {leader}, the leader"),
+    })
 }
 
 /// The most renewals in flight.

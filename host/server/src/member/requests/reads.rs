@@ -3,11 +3,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use coracle::internal::Offload;
 use coracle::{ReadId, Ticks};
 
 use super::commands::no_answer;
 use crate::environment::Environment;
-use crate::failure::Failure;
+use crate::failure::{Failure, Reason, Why};
 use crate::handle::request::Answer;
 use crate::member::budget::Budget;
 use crate::platform::ticks;
@@ -69,10 +70,14 @@ impl<M: ThreadMachine> Reads<M> {
             let raft = node.raft();
             self.give_up(now, &|limit| match raft.leader() {
                 Some(_) if raft.is_receiving_snapshot() || raft.is_restoring() => {
-                    CATCHING_UP.to_owned()
+                    Reason::Timeout.because(CATCHING_UP)
                 }
-                Some(_) if node.machine().is_importing() => CATCHING_UP.to_owned(),
-                Some(_) if node.machine().first_unexecuted().is_some() => APPLYING.to_owned(),
+                Some(_) if node.machine().offload().is_importing() => {
+                    Reason::Timeout.because(CATCHING_UP)
+                }
+                Some(_) if node.machine().offload().first_unexecuted().is_some() => {
+                    Reason::Timeout.because(APPLYING)
+                }
                 leader => no_answer(limit, leader),
             });
         }
@@ -80,12 +85,12 @@ impl<M: ThreadMachine> Reads<M> {
 
     /// Fails all reads for this reason.
     #[cold]
-    pub fn fail_all(&mut self, why: &str) {
-        self.give_up(Ticks::NEVER, &|_| why.to_owned());
+    pub fn fail_all(&mut self, why: &Why) {
+        self.give_up(Ticks::NEVER, &|_| why.clone());
     }
 
     #[inline(never)]
-    fn give_up(&mut self, now: Ticks, why: &dyn Fn(Ticks) -> String) {
+    fn give_up(&mut self, now: Ticks, why: &dyn Fn(Ticks) -> Why) {
         self.check_at = Ticks::NEVER;
         let mut check = |read: Read<M>| {
             if read.until <= now {

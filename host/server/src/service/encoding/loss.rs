@@ -109,8 +109,8 @@ pub fn find<T: Serialize + DeserializeOwned>(
         let trace = trace::run(document, &mut census, decoded, &gaps, first_keys, rules)?;
         let is_gone = |id: &Id| gaps.contains(id) && census.places[*id].kept.count == 0;
         changed.extend(trace.strict.into_iter().filter_map(|id| census.path(id).find(is_gone)));
-        let is_earlier = document.is_earlier();
-        loss = trace.ignored.map(|ignored| Loss::of(ignored, &census, rules.root, is_earlier));
+        let lacks_names = !document.has_notes();
+        loss = trace.ignored.map(|ignored| Loss::of(ignored, &census, rules.root, lacks_names));
     }
     let changed = changed.into_iter().map(|id| census.describe(rules.root, id)).collect();
     Ok(Findings { loss, changed, retired })
@@ -298,14 +298,14 @@ impl Loss {
         Self { waiver, ..Self::at(census, root, kind, id) }
     }
 
-    /// Names the outermost place that has shrunk. `is_earlier` says that no names were noted.
-    fn of(ignored: Ignored, census: &Census, root: &str, is_earlier: bool) -> Self {
+    /// Names the outermost place that has shrunk. `lacks_names` says that no names were noted.
+    fn of(ignored: Ignored, census: &Census, root: &str, lacks_names: bool) -> Self {
         let (id, is_container) = match ignored {
             Ignored::Container(id) => (id, true),
             Ignored::Scalar(id) => (id, false),
             Ignored::Entry(id, key) => {
                 let is_written = |field: &Id| census.places[*field].written.count > 0;
-                let is_record = is_earlier || census.places[id].fields.values().any(is_written);
+                let is_record = lacks_names || census.places[id].fields.values().any(is_written);
                 let Some(name) = key.filter(|_| is_record) else {
                     return Self::ignored_at(census, root, Lost::Elements, id);
                 };

@@ -11,12 +11,8 @@ use super::item::{Head, Item};
 /// An error comes with the offset up to which the bytes were read.
 pub fn read<T: DeserializeOwned>(item: Item<'_>) -> Result<T, (String, usize)> {
     let end = &Cell::new(0);
-    T::deserialize(Reader { item, depth: DEPTH, end }).map_err(|error| {
-        let why = error.to_string();
-        let advice =
-            why.starts_with("missing field").then_some(", which needs a `#[serde(default)]`");
-        (why + advice.unwrap_or_default(), end.get())
-    })
+    T::deserialize(Reader { item, depth: DEPTH, end })
+        .map_err(|error| (error.to_string(), end.get()))
 }
 
 #[derive(Clone, Copy)]

@@ -96,15 +96,21 @@ fn understand<T: Serialize + DeserializeOwned>(
 
 #[track_caller]
 fn survives<T: Debug + PartialEq + Serialize + DeserializeOwned>(value: T) {
-    let Encoded { bytes, has_marks, decoded, .. } = encode_state(&value, WRITER).unwrap();
+    let Encoded { bytes, decoded, .. } = encode_state(&value, WRITER).unwrap();
     assert_eq!(decoded, value);
     assert_eq!(read_as::<T>(&value).as_ref(), Ok(&value));
     assert_eq!(decode_response::<T>(&encode_response(&value).unwrap()).as_ref(), Ok(&value));
-    let earlier = encode_without_marks(&value).unwrap();
-    assert_eq!(bytes.starts_with(&earlier), !has_marks, "version 0.1.0 writes the same");
-    assert!(encode_response(&value).unwrap().starts_with(&earlier));
-    if !has_marks {
-        assert_eq!(understand(&earlier, &[]), Ok(value));
+    let mut unmarked = Vec::new();
+    let mut plain =
+        rmp_serde::Serializer::new(&mut unmarked).with_struct_map().with_human_readable();
+    value.serialize(&mut plain).unwrap();
+    let has_marks = Item::first(&bytes).unwrap().has_marks;
+    assert_eq!(bytes.starts_with(&unmarked), !has_marks, "it is plain MessagePack");
+    if has_marks {
+        let of_0_1_3 = [unmarked, encode_response(&value).unwrap()].concat();
+        assert_eq!(decode_response::<T>(&of_0_1_3), Ok(value));
+    } else {
+        assert_eq!(understand(&unmarked, &[]), Ok(value));
     }
 }
 
@@ -133,10 +139,7 @@ fn what_would_not_read_back_is_refused_with_the_reason() {
     fn why<T: Serialize + DeserializeOwned>(value: T) -> String {
         encode_command(&value).err().unwrap()
     }
-    assert_eq!(
-        why(Skips { jobs: Vec::new() }),
-        "it cannot be read back: missing field `jobs`, which needs a `#[serde(default)]`"
-    );
+    assert_eq!(why(Skips { jobs: Vec::new() }), "it cannot be read back: missing field `jobs`");
     assert!(why(Untagged::Other(Some(7_u8))).starts_with("it reads back as another value"));
     assert!(why(Tagged::Push(7)).starts_with("it cannot be encoded: cannot serialize tagged"));
     let deep = |depth| (0..depth).fold(json!(0), |inner, _| json!([inner]));

@@ -21,7 +21,7 @@ pub struct Walk<'a> {
     rest: &'a [u8],
     names: Cursor<'a>,
     /// Whether no names are noted, because version 0.1.0 wrote the bytes.
-    is_earlier: bool,
+    lacks_names: bool,
     /// The variants that are keys of the reader's maps, and the names of all of its fields.
     variant_keys: BTreeSet<Box<str>>,
     field_names: BTreeSet<Box<str>>,
@@ -75,7 +75,7 @@ impl<'a> Walk<'a> {
             bytes: &document.bytes,
             rest: &document.bytes,
             names: document.names(),
-            is_earlier: document.is_earlier(),
+            lacks_names: !document.has_notes(),
             depth: 0,
             path: vec![rules.root],
             context: Vec::new(),
@@ -300,7 +300,7 @@ impl<'a> Walk<'a> {
         let is_listed = self.is_placed() || self.rules.retired.contains(&name);
         self.path.pop();
         let has_no_elements = self.census.places[id].kept.elements == 0;
-        is_listed && (self.census.is_record(id) || self.is_earlier && has_no_elements)
+        is_listed && (self.census.is_record(id) || self.lacks_names && has_no_elements)
     }
 
     fn is_kept(&self, id: Id, name: &str) -> bool {

@@ -31,7 +31,7 @@ fn a_service_command_that_a_callback_waits_for_continues() {
     let [node] = site.start::<Jobs, 1>();
     let inner = node.clone();
     let waited = node.read(move |_| inner.command(push(1)).wait()).wait().unwrap();
-    assert!(matches!(waited, Err(Failure::Unknown(why)) if why.contains("own thread")));
+    assert!(matches!(waited, Err(Failure::Unknown(why)) if why.to_string().contains("own thread")));
     assert_eq!(node.command(Command::Take).wait(), Ok(Some(json!(1))));
 }
 

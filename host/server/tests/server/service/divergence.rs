@@ -77,8 +77,7 @@ fn a_leader_names_the_plain_machine_that_differs() {
         let member = |id, step| compare(site.place(Server::new(Sum { sum: 0, step }), id));
         let nodes = [member(1, 0), member(2, 0).never_lead(), member(3, 1).never_lead()]
             .map(|member| member.start().unwrap());
-        let diverged =
-            || nodes.each_ref().map(|it| it.status().unwrap().health.unwrap().diverged_from);
+        let diverged = || nodes.each_ref().map(|it| it.status().unwrap().diverged_from);
         // The state never stands still.
         until("nodes 1 and 3 name each other", || {
             nodes[0].command(&1).unwrap();

@@ -10,9 +10,8 @@ use std::time::Duration;
 use coracle::message::{Admin, AdminAnswer, Answer, Message, Reply, Want};
 use coracle::wire::{self, ClientRoute, Header, Route};
 use coracle::{
-    Condition, Counters, EntryId, Epoch, Health, Incarnation, Index, Limits, LogSize, Member,
-    MemberId, NodeId, RoleName, SessionId, Sizes, Status, Term, Upgrade, Witnessing,
-    encode_members,
+    Condition, Counters, EntryId, Epoch, Incarnation, Index, Limits, LogSize, Member, MemberId,
+    NodeId, RoleName, SessionId, Sizes, Status, Term, encode_members,
 };
 use coracle_server::address::{encode, loopback, server};
 use coracle_server::{FastChecksum, Session, Transport};
@@ -91,8 +90,7 @@ impl State {
         let mut space = [0; 1200];
         let answer = match request.want {
             Want::Status => {
-                let all = (node, node.health?, Upgrade::default(), node.witness?);
-                Answer::Status(postcard::to_slice(&all, &mut space).unwrap())
+                Answer::Status(postcard::to_slice(&node.payload(true), &mut space).unwrap())
             }
             Want::Admin(Admin::Members) => {
                 let length = encode_members(&self.members, &mut space).unwrap();
@@ -160,10 +158,7 @@ fn status(id: u16, leader: u16) -> Status {
         expected: 3,
         answered: 2,
         counters: Counters::default(),
-        health: Some(Health::default()),
-        upgrade: None,
-        witness: Some(Witnessing::default()),
-        crowding: None,
+        ..Status::default()
     }
 }
 

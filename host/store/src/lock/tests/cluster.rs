@@ -174,10 +174,8 @@ impl Cluster {
             expected: 1,
             answered: 0,
             counters: Counters::default(),
-            health: None,
             upgrade: Some(upgrade),
-            witness: None,
-            crowding: None,
+            ..Status::default()
         }
     }
 }

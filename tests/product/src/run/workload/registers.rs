@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coracle_machines::store::{Answer, Query};
-use coracle_server::{Failure, decode_token};
+use coracle_server::{Failure, Reason, decode_token};
 use coracle_store::internal::{Key, Reader, direct};
 use coracle_store::{Change, Client, EventKind, StoreError};
 
@@ -106,9 +106,8 @@ pub(crate) fn any_value(client: &mut Client, key: &str) -> Result<Option<Vec<u8>
 
 /// Whether the error says that the command or its session has ended, which leaves nothing to retry.
 fn is_final<T>(result: &Result<T, StoreError>) -> bool {
-    let Err(StoreError::Failure(Failure::Unknown(why))) = result else { return false };
-    let is_refused = why.contains("the request is longer than") && !why.contains("retrying");
-    is_refused || why.contains("was formed again") || why.contains("no longer knows this session")
+    let Err(StoreError::Failure(failure @ Failure::Unknown(_))) = result else { return false };
+    matches!(failure.reason(), Reason::TooLong | Reason::SessionLost)
 }
 
 /// Reads a key, and returns the write that it saw.

@@ -82,7 +82,7 @@ impl Source {
                 Err(_) => Ok(Update::Quiet(watch.next_version())),
             },
             Changes::Session(updates) => updates.recv().await.unwrap_or_else(|| {
-                Err(coracle_server::Failure::Refused("the watch has failed".to_owned()).into())
+                Err(coracle_server::Failure::refused("the watch has failed").into())
             }),
         }
     }
