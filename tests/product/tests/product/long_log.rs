@@ -232,23 +232,21 @@ fn one_survivor_recovers_its_long_log() {
 }
 
 #[test]
-fn a_server_that_has_not_shown_its_version_keeps_the_log_short() {
+fn a_server_that_is_down_does_not_keep_the_log_short() {
     Sim::test(|sim| {
         sim.cluster(3, &spec());
         until_settled(sim);
         sim.crash(3);
-        rewrite(sim, 0);
+        (0..2).for_each(|_| rewrite(sim, 0));
         let before = saved(sim, &[1])[0];
         rewrite(sim, 1);
-        assert!(saved(sim, &[1])[0] - before > 10);
-        assert!(!sim.log(1).contains(ALLOWED));
-        sim.start(3);
-        until_logged(sim, 1, ALLOWED);
+        let taken = saved(sim, &[1])[0] - before;
+        assert!(taken <= 3, "{taken} snapshots");
     });
 }
 
 #[test]
-fn a_server_that_joins_blank_does_not_wait_for_the_version_of_a_dead_one() {
+fn a_server_that_joins_blank_beside_a_dead_one_keeps_a_long_log() {
     Sim::test(|sim| {
         large_trio(sim);
         hand_to(sim, 1);
@@ -260,17 +258,6 @@ fn a_server_that_joins_blank_does_not_wait_for_the_version_of_a_dead_one() {
         rewrite(sim, 1);
         let taken = saved(sim, &[new])[0];
         assert!(taken <= 3, "{taken} snapshots");
-    });
-}
-
-#[test]
-fn a_server_that_goes_down_while_the_store_is_small_has_shown_its_version() {
-    Sim::test(|sim| {
-        sim.cluster(3, &spec());
-        sim.sleep(5 * SECOND);
-        sim.crash(3);
-        (0..2).for_each(|_| rewrite(sim, 0));
-        assert!(sim.log(1).contains(ALLOWED) && sim.log(2).contains(ALLOWED));
     });
 }
 
@@ -315,7 +302,6 @@ fn spec() -> Spec {
 fn large_trio(sim: &Sim) {
     sim.cluster(3, &spec());
     (0..2).for_each(|_| rewrite(sim, 0));
-    assert!(all(sim).into_iter().all(|id| sim.log(id).contains(ALLOWED)));
 }
 
 fn rewrite(sim: &Sim, round: u8) {
@@ -350,4 +336,3 @@ fn saved(sim: &Sim, ids: &[u32]) -> Vec<u32> {
 
 const KEYS: usize = 700;
 const VALUE_BYTES: usize = 900;
-const ALLOWED: &str = "takes snapshots in proportion to its state";
