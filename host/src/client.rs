@@ -16,7 +16,6 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use coracle_machines::store::{MAX_VALUE_BYTES, Query};
 use coracle_server::{Session, decode_token};
@@ -47,7 +46,7 @@ pub fn run(arguments: &ClientArguments) -> ExitCode {
         Ok(session) => session,
         Err(why) => return failed(format_args!("error: {why}; nothing happened")),
     };
-    let timeout = arguments.timeout.map(Duration::from);
+    let timeout = arguments.timeout;
     limit(&mut session, timeout);
     let mut client = Client::new(session);
     match task.run(arguments, &mut client) {

@@ -21,7 +21,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use coracle::{NodeId, Ticks};
-use coracle_server::{Filter, Way};
+use coracle_server::{Filter, Way, duration};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
@@ -282,10 +282,10 @@ impl Faults {
     }
 
     fn span(&mut self, delay: Delay) -> Ticks {
-        let Delay { shortest, longest } = delay;
-        let choices = longest.0.saturating_sub(shortest.0).saturating_add(1);
+        let [shortest, longest] = [delay.shortest, delay.longest].map(duration::micros);
+        let choices = longest.saturating_sub(shortest).saturating_add(1);
         let more = if choices == 1 { 0 } else { self.random.next_u64() % choices };
-        Ticks(shortest.0.saturating_add(more))
+        Ticks(shortest.saturating_add(more))
     }
 
     fn hold(&mut self, way: Way, other: SocketAddr, datagram: &[u8], due: Ticks) {

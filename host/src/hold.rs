@@ -23,13 +23,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use coracle_server::duration;
 use coracle_store::Client;
 use coracle_store::lock::{LONGEST_HOLD, SHORTEST_HOLD};
 
 use crate::settings::key;
 use crate::settings::servers::ServersArguments;
 use crate::text::print::failed;
-use crate::text::timing::Span;
 
 #[cfg(all(linux, feature = "service"))]
 pub use claim::prepare;
@@ -57,8 +57,8 @@ pub struct HoldArguments {
     #[arg(long = "try", conflicts_with_all = ["wait", "list"])]
     is_try: bool,
     /// Exit with status 5 if the lock is not acquired in this time [default: wait forever]
-    #[arg(long, value_name = "TIME", conflicts_with = "list")]
-    wait: Option<Span>,
+    #[arg(long, value_name = "TIME", conflicts_with = "list", value_parser = duration::parse_seconds)]
+    wait: Option<Duration>,
     /// How long the lock outlives this machine, from 1s to 60s
     ///
     /// The command is terminated after 59 % of this time without an answer from the cluster. Use
@@ -78,11 +78,11 @@ pub struct HoldArguments {
     ///
     /// Then the lock is released anyway. Use a long time, such as 7d, if the next holder must not
     /// start before the hook has succeeded.
-    #[arg(long, value_name = "TIME", default_value = "3s")]
-    on_loss_retry: Span,
+    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = duration::parse_seconds)]
+    on_loss_retry: Duration,
     /// Kill --on-gain or --on-loss after this time
-    #[arg(long, value_name = "TIME", default_value = "60s")]
-    hook_timeout: Span,
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration::parse_seconds)]
+    hook_timeout: Duration,
     /// Signal that asks COMMAND to stop: TERM, INT, QUIT, HUP, USR1, USR2 or WINCH [default: TERM]
     #[arg(long, value_name = "SIGNAL", value_parser = parse_signal, requires = "command")]
     stop_signal: Option<i32>,
@@ -93,8 +93,8 @@ pub struct HoldArguments {
     /// COMMAND, then 30s for the rest]
     ///
     /// A lost lock may leave them less time.
-    #[arg(long, value_name = "TIME", requires = "command")]
-    stop_timeout: Option<Span>,
+    #[arg(long, value_name = "TIME", requires = "command", value_parser = duration::parse_seconds)]
+    stop_timeout: Option<Duration>,
     /// Hold the lock until COMMAND's last descendant has ended, for a daemon that forks
     #[arg(long, requires = "command")]
     forking: bool,
@@ -110,8 +110,8 @@ pub struct HoldArguments {
     #[arg(long, requires = "command")]
     pass_systemd: bool,
     /// Keep the lock this long after COMMAND ends, so that `coracle holds` checks notice first
-    #[arg(long, value_name = "TIME")]
-    linger: Option<Span>,
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds)]
+    linger: Option<Duration>,
     /// Name of this holder in --list [default: host name and process id]
     #[arg(long, value_name = "TEXT")]
     who: Option<String>,
@@ -166,12 +166,7 @@ pub fn code(status: std::process::ExitStatus) -> u8 {
 }
 
 fn parse_ttl(text: &str) -> Result<Duration, String> {
-    let text = if text.bytes().all(|it| it.is_ascii_digit()) {
-        format!("{text}s")
-    } else {
-        text.to_owned()
-    };
-    let span = Duration::from(text.parse::<Span>()?);
+    let span = duration::parse_seconds(text)?;
     let is_allowed = (SHORTEST_HOLD..=LONGEST_HOLD).contains(&span);
     if is_allowed { Ok(span) } else { Err("it must be 1s to 60s".to_owned()) }
 }

@@ -28,10 +28,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use coracle_server::duration;
 
 use crate::settings::config_file::{ConfigFile, Machine};
 use crate::settings::machines::check_name;
-use crate::text::timing::Span;
 
 /// The options that `init`, `join` and `restore` share.
 #[derive(Args, Default)]
@@ -54,8 +54,8 @@ pub struct MachineArguments {
     #[arg(long)]
     no_start: bool,
     /// How long to wait for the cluster, and for the node to become a member [default: 30s]
-    #[arg(long, value_name = "TIME")]
-    timeout: Option<Span>,
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds)]
+    timeout: Option<Duration>,
 }
 
 impl MachineArguments {
@@ -83,7 +83,7 @@ impl MachineArguments {
     }
 
     fn timeout(&self) -> Duration {
-        self.timeout.map_or(TIMEOUT, Duration::from)
+        self.timeout.unwrap_or(TIMEOUT)
     }
 
     /// Checks that a repeated command asks for what the file has, and returns this machine.

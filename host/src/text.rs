@@ -1,4 +1,4 @@
-//! Output, logs and progress bars, and the text forms of durations and commands.
+//! Output, logs and progress bars, and the text forms of timeouts and commands.
 
 pub mod commands;
 pub mod logging;

@@ -158,6 +158,8 @@ pub use shell::socket::Socket;
 pub use storage::STAGING;
 #[doc(hidden)] // For `coracle restore`.
 pub use survivor::move_up;
+#[doc(hidden)] // For `coracle-http`, `coracle-service` and the program.
+pub use text::duration;
 pub use witness::Witness;
 
 // The rest is documented by topic, and can be imported from the root too.
@@ -185,7 +187,6 @@ pub mod observing {
     pub use crate::keys::reload::Staleness;
     pub use crate::report::{Elsewhere, Listing, MemberList, Report, Versions, Warning};
     pub use crate::text::entries::{Describe, content};
-    pub use crate::text::span::Span;
 }
 
 /// A member in your own event loop or simulator, and the types that it is built from.

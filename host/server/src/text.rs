@@ -1,5 +1,5 @@
 //! Text forms of values, for logs and for people.
 
+pub mod duration;
 pub mod entries;
-pub mod span;
 pub mod token;

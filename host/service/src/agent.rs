@@ -11,13 +11,12 @@ use std::collections::VecDeque;
 use std::mem;
 use std::time::Duration;
 
+use coracle_server::duration;
 use coracle_store::lock::{Held, LockStatus};
 
 use crate::cause::{AGENT_RESTARTED, FIRST_START, SHUT_DOWN, SILENT};
 use crate::summary::departure;
-use crate::{
-    AllNotes, Deadlines, Definition, Grant, Health, Interval, Notes, Report, Resource, State, View,
-};
+use crate::{AllNotes, Deadlines, Definition, Grant, Health, Notes, Report, Resource, State, View};
 use health::Monitor;
 use placement::Placement;
 use reset::Reset;
@@ -419,7 +418,7 @@ impl Agent {
                 Step::Guard => "its guard".to_owned(),
                 Step::Resource(index) => self.definition.resources[*index].to_string(),
             };
-            let why = format!("{name} has not started within {}", Interval(timeout));
+            let why = format!("{name} has not started within {}", duration::format(timeout));
             self.fail_start(*step, &why, now);
         }
     }

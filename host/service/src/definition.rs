@@ -2,28 +2,27 @@
 
 use std::fmt;
 use std::path::PathBuf;
-use std::str::FromStr;
 use std::time::Duration;
 
-use coracle_server::Span;
+use coracle_server::duration;
 use coracle_store::lock::{LONGEST_HOLD, SHORTEST_HOLD};
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, Probe};
+use crate::{Address, Probe, durations};
 
 /// A service, as its file on each machine defines it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Definition {
     /// How long the lock outlives a dead machine; see [`Definition::ttl`].
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ttl: Option<Interval>,
+    #[serde(default, with = "durations::optional", skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<Duration>,
     /// The machine that gets the service when it has to start.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prefer: Option<String>,
     /// The service returns to that machine once it has been ready this long.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub failback: Option<Interval>,
+    #[serde(default, with = "durations::optional", skip_serializing_if = "Option::is_none")]
+    pub failback: Option<Duration>,
     /// Local restarts before the service moves; one by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restarts: Option<u32>,
@@ -66,30 +65,25 @@ pub struct Check {
     /// What is checked.
     pub probe: Probe,
     /// The pause between checks.
-    #[serde(default = "Interval::seconds::<1>")]
-    pub interval: Interval,
+    #[serde(default = "seconds::<1>", with = "durations")]
+    pub interval: Duration,
     /// A check fails after this time.
-    #[serde(default = "Interval::seconds::<5>")]
-    pub timeout: Interval,
+    #[serde(default = "seconds::<5>", with = "durations")]
+    pub timeout: Duration,
     /// Failures do not count for this long after a start, unless a check has passed.
-    #[serde(default = "Interval::seconds::<60>")]
-    pub start_period: Interval,
+    #[serde(default = "seconds::<60>", with = "durations")]
+    pub start_period: Duration,
     /// The service has failed after this many failures in a row.
     #[serde(default = "usual_failures")]
     pub failures: u32,
 }
-
-/// A duration that is written with a unit, such as `2.5s`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(try_from = "String", into = "String")]
-pub struct Interval(pub Duration);
 
 impl Definition {
     /// The lock's span: 2.5 s by default, or 10 s with a watchdog.
     #[must_use]
     pub fn ttl(&self) -> Duration {
         let usual = if self.watchdog.is_some() { WATCHDOG_TTL } else { USUAL_TTL };
-        self.ttl.map_or(usual, |ttl| ttl.0)
+        self.ttl.unwrap_or(usual)
     }
 
     /// Its units, in order.
@@ -129,7 +123,7 @@ impl Definition {
     #[must_use]
     pub fn digest(&self) -> String {
         let shared = Self {
-            ttl: Some(Interval(self.ttl())),
+            ttl: Some(self.ttl()),
             restarts: Some(self.restarts()),
             interface: None,
             watchdog: self.watchdog.as_ref().map(|_| PathBuf::new()),
@@ -166,9 +160,9 @@ impl Definition {
             (SHORTEST_HOLD, "")
         };
         if !(shortest..=LONGEST_HOLD).contains(&self.ttl()) {
-            return Err(format!("ttl must be {} to 60s{case}", Interval(shortest)));
+            return Err(format!("ttl must be {} to 60s{case}", duration::format(shortest)));
         }
-        let is_zero = |it: &Check| it.failures == 0 || it.interval.0.min(it.timeout.0).is_zero();
+        let is_zero = |it: &Check| it.failures == 0 || it.interval.min(it.timeout).is_zero();
         let interfaces = self.interface.as_ref().map_or(1, |names| names.split(' ').count());
         let rules = [
             (self.failback.is_some() && self.prefer.is_none(), "failback needs prefer"),
@@ -272,46 +266,11 @@ impl Check {
     pub const fn new(probe: Probe) -> Self {
         Self {
             probe,
-            interval: Interval::seconds::<1>(),
-            timeout: Interval::seconds::<5>(),
-            start_period: Interval::seconds::<60>(),
+            interval: seconds::<1>(),
+            timeout: seconds::<5>(),
+            start_period: seconds::<60>(),
             failures: usual_failures(),
         }
-    }
-}
-
-impl Interval {
-    const fn seconds<const SECONDS: u64>() -> Self {
-        Self(Duration::from_secs(SECONDS))
-    }
-}
-
-impl FromStr for Interval {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let span = Span::read_seconds(text).map(|span| Self(Duration::from_micros(span.0)));
-        span.ok_or_else(|| format!("{text:?} is not a duration: write 500ms, 1.5s or 2m"))
-    }
-}
-
-impl TryFrom<String> for Interval {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        text.parse()
-    }
-}
-
-impl From<Interval> for String {
-    fn from(interval: Interval) -> Self {
-        interval.to_string()
-    }
-}
-
-impl fmt::Display for Interval {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Span(u64::try_from(self.0.as_micros()).unwrap_or(u64::MAX)).fmt(f)
     }
 }
 
@@ -325,6 +284,10 @@ pub fn check_name(name: &str) -> Result<(), String> {
         return Ok(());
     }
     Err("the name of a service has 1 to 64 letters, digits, hyphens and underscores".to_owned())
+}
+
+const fn seconds<const SECONDS: u64>() -> Duration {
+    Duration::from_secs(SECONDS)
 }
 
 const fn usual_failures() -> u32 {

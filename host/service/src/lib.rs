@@ -11,6 +11,7 @@ mod cause;
 mod deadlines;
 mod definition;
 mod details;
+mod durations;
 mod notes;
 mod overview;
 mod probe;
@@ -22,7 +23,7 @@ mod view;
 pub use address::Address;
 pub use agent::{Action, Agent, Event, Step};
 pub use deadlines::{Deadlines, Grant};
-pub use definition::{Check, Definition, Interval, Resource, check_name};
+pub use definition::{Check, Definition, Resource, check_name};
 pub use details::Details;
 #[doc(hidden)] // For the program and its simulator.
 pub use notes::{AllNotes, Notes};

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use coracle::Ticks;
-use coracle_server::patient_client;
+use coracle_server::{duration, patient_client};
 use serde::Serialize;
 use tempfile::TempDir;
 
@@ -52,8 +52,8 @@ pub fn run(arguments: &BenchArguments, kills: u16) -> io::Result<()> {
     let last = sorted.len().saturating_sub(1);
     let failovers = Failovers {
         nodes: arguments.nodes,
-        heartbeat: arguments.timing.heartbeat.map(|span| span.to_string()),
-        election: arguments.timing.election.map(|range| format!("{}..{}", range.min, range.max)),
+        heartbeat: arguments.timing.heartbeat.map(duration::format),
+        election: arguments.timing.election.map(|range| range.to_string()),
         restarted: arguments.restart,
         kills: spans.len(),
         shortest_ms: at(0),

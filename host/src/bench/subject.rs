@@ -11,7 +11,7 @@ use coracle::wire::{Header, Route, encode};
 use coracle::{RoleName, Server, Status};
 use coracle_server::address::loopback;
 use coracle_server::limits::{DATAGRAM_BYTES, MAX_SESSIONS};
-use coracle_server::{Counted, FastChecksum, HostClient, client, servers_on};
+use coracle_server::{Counted, FastChecksum, HostClient, client, duration, servers_on};
 use hdrhistogram::Histogram;
 
 use super::BenchArguments;
@@ -92,10 +92,10 @@ impl Cluster {
             line.extend(["--my_port".to_owned(), port.to_string()]);
             line.extend(["--profile".to_owned(), arguments.timing.profile.to_string()]);
             if let Some(span) = arguments.timing.heartbeat {
-                line.extend(["--heartbeat".to_owned(), span.to_string()]);
+                line.extend(["--heartbeat".to_owned(), duration::format(span)]);
             }
             if let Some(range) = arguments.timing.election {
-                line.extend(["--election".to_owned(), format!("{}..{}", range.min, range.max)]);
+                line.extend(["--election".to_owned(), range.to_string()]);
             }
             if let Some(loss) = loss {
                 let seed = arguments.seed.wrapping_add(place as u64);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use coracle::{NodeId, Part, Server};
 use coracle_server::address::look_up_servers;
-use coracle_server::{Failure, Session};
+use coracle_server::{Failure, Session, duration};
 use rustix::termios::{self, LocalModes, OptionalActions};
 
 use super::plan::{self, Intent, Plan};
@@ -19,7 +19,7 @@ use crate::settings::config_file::options::NodeOption;
 use crate::settings::servers::{ServersArguments, look_up_given};
 use crate::settings::{config_file, key};
 use crate::text::print::complain;
-use crate::text::timing::{Profile, Span, SpanRange, TimingArguments};
+use crate::text::timing::{DurationRange, Profile, TimingArguments};
 
 #[derive(Args)]
 pub struct SetupArguments {
@@ -52,18 +52,18 @@ pub struct SetupArguments {
     #[arg(long, value_enum)]
     profile: Option<Profile>,
     /// The servers' heartbeat interval [default: from --profile]
-    #[arg(long, value_name = "TIME", value_parser = str::parse::<Span>)]
-    heartbeat: Option<Span>,
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    heartbeat: Option<Duration>,
     /// The servers' election timeouts [default: from --profile or --heartbeat]
     #[arg(long, value_name = "MIN..MAX")]
-    election: Option<SpanRange>,
+    election: Option<DurationRange>,
     /// Minimum interval between flash writes while a server is down; it limits wear, and delays
     /// commands by as much [default: 0s]
-    #[arg(long, value_name = "TIME", value_parser = str::parse::<Span>)]
-    write_pause: Option<Span>,
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    write_pause: Option<Duration>,
     /// Time allowed for the board to get online, and again to get its vote
-    #[arg(long, value_name = "TIME", default_value = "45s")]
-    timeout: Span,
+    #[arg(long, value_name = "TIME", default_value = "45s", value_parser = duration::parse_seconds)]
+    timeout: Duration,
 }
 
 pub fn run(arguments: &SetupArguments) -> Result<String, Stopped> {
@@ -71,7 +71,7 @@ pub fn run(arguments: &SetupArguments) -> Result<String, Stopped> {
     let servers = arguments.look_up().map_err(|error| error.to_string())?;
     let (keys, mut commands) = (keys_line()?, arguments.commands()?);
     let mut port = Port::open(&arguments.device.path)?;
-    let limit = arguments.timeout.into();
+    let limit = arguments.timeout;
     let board = port.wait(limit, |board| board.get("state") != Some("restarting"))?;
     check(&board, arguments, keys.is_some())?;
     commands.push(keys.unwrap_or_else(|| "keys plain".to_owned()));
@@ -131,9 +131,12 @@ impl SetupArguments {
         }
         commands.extend(self.port.map(|port| format!("port {port}")));
         let milliseconds = |microseconds: u64| microseconds.div_ceil(1000);
-        commands.extend(self.write_pause.map(|pause| format!("pause {}", milliseconds(pause.0))));
+        commands.extend(
+            self.write_pause
+                .map(|pause| format!("pause {}", milliseconds(duration::micros(pause)))),
+        );
         let profile = or_configured(self.profile, "profile", |it| ValueEnum::from_str(it, false))?;
-        let heartbeat = or_configured(self.heartbeat, "heartbeat", str::parse)?;
+        let heartbeat = or_configured(self.heartbeat, "heartbeat", duration::parse)?;
         let election = or_configured(self.election, "election", str::parse)?;
         // A configuration file without these options means the default timing.
         let is_known = config_file::adopted().is_some();

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use clap::Args;
 use coracle_machines::store::{LeaseId, Life};
+use coracle_server::duration;
 use coracle_store::{Precondition, Version};
 
-use super::operands::{parse_life, span};
+use super::operands::span;
 use crate::settings::servers::ServersArguments;
-use crate::text::timing::Span;
 
 /// Arguments of `coracle client`.
 #[derive(Args)]
@@ -29,8 +29,8 @@ pub struct ClientArguments {
     ///
     /// If every server's port is closed, the client gives up after 1s. With a timeout above 5s it
     /// waits for the servers to start.
-    #[arg(long, value_name = "TIME")]
-    pub timeout: Option<Span>,
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds)]
+    pub timeout: Option<Duration>,
     /// Retry a command whose outcome is unknown; it takes effect only once
     #[arg(long, value_name = "TOKEN", conflicts_with = "words")]
     pub retry: Option<String>,
@@ -83,7 +83,7 @@ pub struct ChangeArguments {
     #[arg(long, value_name = "OLD", allow_hyphen_values = true)]
     pub if_value: Option<String>,
     /// Delete the key after this time, such as 30s or 2h, unless it is set again
-    #[arg(long, value_name = "TIME", value_parser = parse_life, conflicts_with = "lease")]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds, conflicts_with = "lease")]
     pub ttl: Option<Duration>,
     /// Delete the key when this lease ends
     #[arg(long, value_name = "ID")]
@@ -208,18 +208,6 @@ mod tests {
 
     use super::*;
     use crate::cli::Cli;
-
-    #[test]
-    fn a_life_may_last_for_days() {
-        for (text, seconds) in [("30s", 30), ("30", 30), ("5m", 300), ("2h", 7200), ("7d", 604_800)]
-        {
-            assert_eq!(parse_life(text), Ok(Duration::from_secs(seconds)), "{text}");
-        }
-        assert_eq!(parse_life("1500ms"), Ok(Duration::from_millis(1500)));
-        for text in ["", "h", "-1h", "+1h", "1w", "99999999999999999d"] {
-            assert!(parse_life(text).is_err(), "{text}");
-        }
-    }
 
     /// A new option must not swallow a value that existing scripts pass to `set`.
     #[test]

@@ -34,15 +34,6 @@ pub fn check_value(value: &[u8]) -> Result<(), LineError> {
     is_short.then_some(()).ok_or(LineError::ValueTooLong { most: MAX_VALUE_BYTES })
 }
 
-/// Parses a lifetime. A bare number is in seconds.
-///
-/// # Errors
-/// If it is not a duration.
-pub fn parse_life(text: &str) -> Result<Duration, String> {
-    let span = coracle_server::Span::read_seconds(text).map(|span| Duration::from_micros(span.0));
-    span.ok_or_else(|| format!("{text:?} is not a duration: write 30s, 5m, 2h or 7d"))
-}
-
 /// Converts a duration into a key's lifetime.
 pub fn span(life: Duration) -> Life {
     Life::Span(u64::try_from(life.as_millis()).unwrap_or(u64::MAX))

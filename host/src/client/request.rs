@@ -112,7 +112,8 @@ fn parse_lease(words: &[&str]) -> Result<LeaseRequest, LineError> {
     let number = |id: &str| id.parse().map_err(|_| LineError::Usage(FORM));
     match words {
         ["grant", span] => {
-            let span = super::operands::parse_life(span).map_err(|_| LineError::Usage(FORM))?;
+            let span = coracle_server::duration::parse_seconds(span)
+                .map_err(|_| LineError::Usage(FORM))?;
             Ok(LeaseRequest::Grant(span))
         }
         ["keep-alive", id, command @ ..] => {

@@ -3,9 +3,10 @@
 use std::io::BufRead;
 
 use coracle_machines::store::{LeaseId, Life};
+use coracle_server::duration;
 use coracle_store::{Change, Mutation, Precondition, Version};
 
-use super::operands::{check_value, checked_key, checked_prefix, parse_life, span};
+use super::operands::{check_value, checked_key, checked_prefix, span};
 use crate::system::lines::{Line, MAX_LINE_BYTES, in_utf8, read_bounded_line};
 use crate::text::commands::{
     LineError, only_word, set_option, split_pair, split_set, split_verb, split_word,
@@ -155,7 +156,7 @@ fn life(mut rest: &str) -> Result<(Life, &str), String> {
         let value;
         (value, rest) = word.split_once('=').map_or_else(|| split_verb(after), |it| (it.1, after));
         life = match (option, life) {
-            ("--ttl", Life::Forever) => span(parse_life(value)?),
+            ("--ttl", Life::Forever) => span(duration::parse_seconds(value)?),
             ("--lease", Life::Forever) => {
                 let id =
                     value.parse().map_err(|_| format!("{value:?} is not the id of a lease"))?;

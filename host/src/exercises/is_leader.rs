@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use clap::Args;
 use coracle::{NodeId, RoleName};
-use coracle_server::Failure;
 use coracle_server::address::{any_address, server};
+use coracle_server::{Failure, duration};
 
 use crate::settings::key;
 use crate::settings::node_list::{Config, parse_number};
 use crate::settings::servers::limit;
 use crate::text::print::{failed, print};
-use crate::text::timing::Span;
 
 /// `coracle is-leader`.
 #[derive(Args)]
@@ -26,8 +25,8 @@ pub struct IsLeaderArguments {
     #[arg(value_name = "NUMBER", value_parser = parse_number)]
     number: u32,
     /// How long to wait for the answer
-    #[arg(long, value_name = "TIME", default_value = "3s")]
-    timeout: Span,
+    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = duration::parse_seconds)]
+    timeout: Duration,
 }
 
 /// Asks the node.
@@ -49,7 +48,7 @@ fn ask(arguments: &IsLeaderArguments) -> Result<&'static str, String> {
         .map_err(|why| format!("{}: {why}", config.display()))?;
     let address = any_address(&name).map_err(text)?;
     let mut session = key::session(&[server(address)]).map_err(text)?;
-    limit(&mut session, Some(Duration::from(*timeout)));
+    limit(&mut session, Some(*timeout));
     let status = session.status(0).map_err(Failure::why)?;
     if status.member.id != number {
         let other = status.member.id;

@@ -25,13 +25,13 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
+use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use coracle::NodeId;
-use coracle_server::Way;
+use coracle_server::{Way, duration};
 
 use super::Pace;
-use crate::text::timing::Span;
 
 /// An order to a controlled node.
 #[derive(Clone, Debug, PartialEq)]
@@ -94,12 +94,12 @@ pub enum Targets {
 pub struct Probability(f64);
 
 /// An inclusive range of random delays.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Delay {
     /// The lower bound.
-    pub shortest: Span,
+    pub shortest: Duration,
     /// The upper bound; never below `shortest`.
-    pub longest: Span,
+    pub longest: Duration,
 }
 
 /// The reason a line of orders was rejected. Nothing has changed.
@@ -291,13 +291,7 @@ impl fmt::Display for Probability {
 impl Delay {
     /// Whether there is no delay.
     pub fn is_zero(self) -> bool {
-        self.longest == Span(0)
-    }
-}
-
-impl Default for Delay {
-    fn default() -> Self {
-        Self { shortest: Span(0), longest: Span(0) }
+        self.longest.is_zero()
     }
 }
 
@@ -314,14 +308,14 @@ impl FromStr for Delay {
     }
 }
 
-fn parse_span(text: &str) -> Result<Span, OrderError> {
-    let span = if text == "0" { Ok(Span(0)) } else { text.parse() };
+fn parse_span(text: &str) -> Result<Duration, OrderError> {
+    let span = if text == "0" { Ok(Duration::ZERO) } else { duration::parse(text) };
     span.ok().filter(|span| *span <= MAX_DELAY).ok_or(OrderError::NotASpan)
 }
 
 impl fmt::Display for Delay {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { shortest, longest } = self;
+        let [shortest, longest] = [self.shortest, self.longest].map(duration::format);
         if longest == shortest {
             write!(f, "{shortest}")
         } else {
@@ -351,7 +345,7 @@ impl std::error::Error for OrderError {}
 
 const TWO_TO_32: f64 = 4_294_967_296.0;
 /// An hour.
-const MAX_DELAY: Span = Span(3600 * 1_000_000);
+const MAX_DELAY: Duration = Duration::from_hours(1);
 
 #[cfg(test)]
 mod tests {

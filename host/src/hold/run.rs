@@ -115,8 +115,8 @@ impl<'a> Hold<'a> {
             on_gain: arguments.on_gain.clone(),
             command: arguments.command.clone(),
             on_loss: arguments.on_loss.clone(),
-            on_loss_retry: arguments.on_loss_retry.into(),
-            hook_timeout: arguments.hook_timeout.into(),
+            on_loss_retry: arguments.on_loss_retry,
+            hook_timeout: arguments.hook_timeout,
             reach,
             has_own_proc: reach.can_mount_proc()?,
             has_sockets: arguments.pass_systemd
@@ -125,7 +125,7 @@ impl<'a> Hold<'a> {
             is_forking: arguments.forking,
             stop_signal: arguments.stop_signal,
             stop_command: arguments.stop_command.clone(),
-            stop_timeout: arguments.stop_timeout.map(Duration::from),
+            stop_timeout: arguments.stop_timeout,
         };
         let mut hold = Self {
             arguments,
@@ -281,7 +281,7 @@ impl<'a> Hold<'a> {
 
     fn linger(&mut self) {
         let ended = Instant::now();
-        while self.arguments.linger.is_some_and(|linger| ended.elapsed() < Duration::from(linger)) {
+        while self.arguments.linger.is_some_and(|linger| ended.elapsed() < linger) {
             self.show_life();
             thread::sleep(LOOK);
         }

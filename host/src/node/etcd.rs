@@ -8,7 +8,7 @@ use clap::Args;
 use coracle::Timing;
 use coracle_etcd::Options;
 use coracle_http::{Gateway, Settings};
-use coracle_server::{Roster, Span};
+use coracle_server::{Roster, duration};
 use coracle_store::Store;
 use log::warn;
 
@@ -118,10 +118,8 @@ fn parse_address(text: &str) -> Result<String, &'static str> {
 
 fn parse_interval(text: &str) -> Result<Duration, &'static str> {
     let range = Duration::from_millis(100)..=Duration::from_secs(24 * 3600);
-    let interval = Span::read_seconds(text).map(|span| Duration::from_micros(span.0));
-    // Version 0.1.1 accepted all of humantime's spellings here, such as `5s 1m` and `200millis`.
-    let interval = interval.or_else(|| humantime::parse_duration(text).ok());
-    interval
+    duration::parse_seconds(text)
+        .ok()
         .filter(|it| range.contains(it))
         .ok_or("it must be a duration from 100ms to 24h, such as 5s")
 }
@@ -142,10 +140,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_interval_is_read_like_other_durations_or_as_in_0_1_1() {
+    fn an_interval_is_a_duration_within_bounds() {
         let usual = [("5", 5000), ("0.5", 500), ("0.123h", 442_800), ("1m30s", 90_000)];
-        let earlier = [("5s 1m", 65_000), ("200millis", 200), ("100000000ns", 100)];
-        for (text, milliseconds) in usual.into_iter().chain(earlier) {
+        for (text, milliseconds) in usual {
             assert_eq!(parse_interval(text), Ok(Duration::from_millis(milliseconds)), "{text}");
         }
         for text in ["", "soon", "99ms", "0", "25h", "1w"] {

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use coracle_server::duration;
 use coracle_store::{Backup, BackupError, Client, StoreError};
 use tempfile::NamedTempFile;
 
@@ -17,7 +18,6 @@ use crate::system::files;
 use crate::system::platform;
 use crate::text::print::{complain, failed, give_done};
 use crate::text::progress::{self, Meter};
-use crate::text::timing::Span;
 
 /// Arguments of `coracle backup`.
 #[derive(Args)]
@@ -28,8 +28,8 @@ pub struct BackupArguments {
     #[command(flatten)]
     servers: ServersArguments,
     /// How long to wait for each answer [default: 3s]
-    #[arg(long, value_name = "TIME")]
-    timeout: Option<Span>,
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds)]
+    timeout: Option<Duration>,
 }
 
 /// Takes a backup and writes it.
@@ -70,7 +70,7 @@ pub fn save(file: &Path, take: impl FnOnce() -> Result<Backup, String>) -> ExitC
 fn download(arguments: &BackupArguments) -> Result<Backup, String> {
     let session = arguments.servers.look_up().and_then(|servers| key::session(&servers));
     let mut session = session.map_err(|error| error.to_string())?;
-    limit(&mut session, arguments.timeout.map(Duration::from));
+    limit(&mut session, arguments.timeout);
     let mut client = Client::new(session);
     let bar = progress::show(&mut client);
     if !io::stderr().is_terminal() {

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
-use coracle_server::Diagnosis;
 use coracle_server::address::any_address;
+use coracle_server::{Diagnosis, duration};
 use coracle_service::Overview;
 use coracle_store::Client;
 use coracle_store::internal::health::{Health, Problem, Severity};
@@ -17,7 +17,6 @@ use crate::settings::key;
 use crate::settings::machines::{Machine, Registry};
 use crate::settings::servers::{ServersArguments, limit};
 use crate::text::print::{complain, delivered, print};
-use crate::text::timing::Span;
 
 /// Arguments of `coracle health`.
 #[derive(Args)]
@@ -28,8 +27,8 @@ pub struct HealthArguments {
     #[arg(long)]
     json: bool,
     /// How long to wait for each answer, and for an election to end
-    #[arg(long, value_name = "TIME", default_value = "2s")]
-    timeout: Span,
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = duration::parse_seconds)]
+    timeout: Duration,
 }
 
 /// Examines the cluster and prints the result.
@@ -39,8 +38,8 @@ pub fn run(arguments: &HealthArguments) -> ExitCode {
         Ok(session) => session,
         Err(error) => return arguments.fail(&error),
     };
-    limit(&mut session, Some(arguments.timeout.into()));
-    let (mut client, timeout) = (Client::new(session), arguments.timeout.into());
+    limit(&mut session, Some(arguments.timeout));
+    let (mut client, timeout) = (Client::new(session), arguments.timeout);
     let mut overview = Overview::check(&mut client, timeout, &adopted_names(), date());
     if let Some(problem) = old_machine(&mut client, &overview.cluster) {
         overview.cluster.add_problem(problem);

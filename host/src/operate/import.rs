@@ -9,6 +9,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use coracle_etcd::import::{Copied, CopyError, Endpoint, Login, Source, Tls};
 use coracle_machines::store::Capacity;
+use coracle_server::duration;
 use coracle_store::Backup;
 use coracle_store::internal::memory::suitable_limit;
 
@@ -21,7 +22,6 @@ use crate::settings::{config_file, memory};
 use crate::setup::invitation::Hidden;
 use crate::text::print::{complain, failed};
 use crate::text::progress::Meter;
-use crate::text::timing::Span;
 
 /// Arguments of `coracle import`. Those for etcd have the names that etcdctl gives them.
 #[derive(Args)]
@@ -53,8 +53,8 @@ pub struct ImportArguments {
     #[arg(long, value_name = "COUNT")]
     store_keys: Option<u64>,
     /// How long to wait for each answer [default: 30s]
-    #[arg(long, value_name = "TIME")]
-    timeout: Option<Span>,
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds)]
+    timeout: Option<Duration>,
 }
 
 /// Copies etcd and writes the backup.
@@ -99,7 +99,7 @@ fn copy(arguments: &ImportArguments) -> Result<Backup, String> {
         endpoints: arguments.endpoints.clone(),
         tls: arguments.cacert.clone().map(|authorities| Tls { authorities, identity }),
         login: login.map_err(|error| format!("cannot read the password: {error}"))?,
-        timeout: arguments.timeout.map_or(TIMEOUT, Duration::from),
+        timeout: arguments.timeout.unwrap_or(TIMEOUT),
     };
     // The size is known only afterwards.
     let (meter, mut log) = (Meter::new(u64::MAX), backup::log_progress("keys"));

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use coracle::{Change, NodeId, RoleName};
-use coracle_server::{Failure, Listing, MemberList, Session};
+use coracle_server::{Failure, Listing, MemberList, Session, duration};
 use coracle_store::Client;
 
 use crate::cli::refuse;
@@ -18,7 +18,6 @@ use crate::settings::machines::Registry;
 use crate::settings::node_list::parse_number;
 use crate::settings::servers::{ServersArguments, limit};
 use crate::text::print::{complain, failed, give, give_done};
-use crate::text::timing::Span;
 
 pub use adding::Newcomer;
 use adding::Unfinished;
@@ -70,8 +69,8 @@ enum MemberAction {
         #[arg(value_name = "HOST:PORT")]
         address: String,
         /// Time allowed for the new node to catch up
-        #[arg(long, value_name = "TIME", default_value = "60s")]
-        catch_up: Span,
+        #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration::parse_seconds)]
+        catch_up: Duration,
         /// Which servers to ask.
         #[command(flatten)]
         asking: Asking,
@@ -110,8 +109,8 @@ struct Asking {
     #[command(flatten)]
     servers: ServersArguments,
     /// Timeout for each request; a change makes several
-    #[arg(long, value_name = "TIME", default_value = "5s")]
-    timeout: Span,
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration::parse_seconds)]
+    timeout: Duration,
 }
 
 /// Shows or changes the members.
@@ -144,8 +143,8 @@ pub fn run(arguments: &MemberArguments) -> ExitCode {
 fn show(asking: &Asking, json: bool) -> ExitCode {
     let session = asking.session().map_err(|error| error.to_string());
     let listing = session.and_then(|mut session| {
-        limit(&mut session, Some(asking.timeout.into()));
-        let listing = session.listing(asking.timeout.into()).map_err(Failure::why)?;
+        limit(&mut session, Some(asking.timeout));
+        let listing = session.listing(asking.timeout).map_err(Failure::why)?;
         check_source(&listing.list, &session).map(|()| listing)
     });
     match listing {
@@ -216,7 +215,7 @@ fn registered_id(name: &str, session: &Session) -> Option<u32> {
 fn add(asking: &Asking, address: &str, (is_learner, is_witness): (bool, bool)) -> ExitCode {
     // The session comes first, since its servers determine the key.
     let found = (asking.session())
-        .and_then(|session| Ok((Newcomer::meet(address, asking.timeout.into())?, session)));
+        .and_then(|session| Ok((Newcomer::meet(address, asking.timeout)?, session)));
     let (newcomer, mut session) = match found {
         Ok(found) => found,
         Err(why) => return nothing_happened(&why),
@@ -232,16 +231,16 @@ fn add(asking: &Asking, address: &str, (is_learner, is_witness): (bool, bool)) -
     })
 }
 
-fn replace(asking: &Asking, (old, address): (&str, &str), catch_up: Span) -> ExitCode {
+fn replace(asking: &Asking, (old, address): (&str, &str), catch_up: Duration) -> ExitCode {
     let found = asking.session().and_then(|session| {
         let old = id_of("member", old, &session);
-        Ok((old, Newcomer::meet(address, asking.timeout.into())?, session))
+        Ok((old, Newcomer::meet(address, asking.timeout)?, session))
     });
     let (old, newcomer, mut session) = match found {
         Ok(found) => found,
         Err(why) => return nothing_happened(&why),
     };
-    match adding::replace(&mut session, old, &newcomer, catch_up.into()) {
+    match adding::replace(&mut session, old, &newcomer, catch_up) {
         Ok(answer) => give_done(&answer),
         Err(Unfinished::Failed(failure)) => ended(failure),
         Err(Unfinished::InPart(why)) => {
@@ -263,7 +262,7 @@ fn report(asking: &Asking, ask: impl FnOnce(&mut Session) -> Result<String, Fail
 impl Asking {
     fn session(&self) -> io::Result<Session> {
         let mut session = key::session(&self.servers.look_up()?)?;
-        session.limit(self.timeout.into());
+        session.limit(self.timeout);
         Ok(session)
     }
 }

@@ -4,12 +4,13 @@ use std::fmt::Write;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 use coracle::{EntryId, Epoch, Index, NodeId, Status};
 use coracle_disk::{Identity, Kept, Recovered};
 use coracle_server::address::server;
-use coracle_server::{Failure, Recovery};
+use coracle_server::{Failure, Recovery, duration};
 use coracle_store::{STANDARD_CAPACITY, Store};
 use num_bigint::BigInt;
 
@@ -23,7 +24,6 @@ use crate::setup::lineage;
 use crate::setup::renewal::{self, Survivor};
 use crate::text::print::{complain, failed, give_done, print};
 use crate::text::progress::Meter;
-use crate::text::timing::Span;
 
 /// Arguments of `coracle recover`.
 #[derive(Args)]
@@ -42,8 +42,8 @@ pub struct RecoverArguments {
     #[arg(long, conflicts_with = "server")]
     ignore_running: bool,
     /// How long to wait for a running node
-    #[arg(long, value_name = "TIME", default_value = "5s")]
-    timeout: Span,
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration::parse_seconds)]
+    timeout: Duration,
 }
 
 /// Asks for confirmation, then starts a new cluster from one survivor.
@@ -226,7 +226,7 @@ fn recover_live(name: &str, arguments: &RecoverArguments) -> Result<String, End>
     let address = look_up_one("--server", name);
     let session = address.and_then(|address| key::session(&[server(address)]));
     let mut session = session.map_err(|why| End::Nothing(why.to_string()))?;
-    session.limit(arguments.timeout.into());
+    session.limit(arguments.timeout);
     let status = session.status(0).map_err(|failure| End::Nothing(failure.why()))?;
     let Status { member, epoch, role, term, commit, last, .. } = status;
     let id = member.id;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use coracle_server::address::{look_up_servers, server};
-use coracle_server::{Failure, Session, Versions};
+use coracle_server::{Failure, Session, Versions, duration};
 use coracle_store::internal::health::store_problem;
 use coracle_store::{Client, Usage};
 
@@ -16,7 +16,6 @@ use crate::settings::config_file::adopted_names;
 use crate::settings::key;
 use crate::settings::servers::{limit, look_up_default, look_up_given, look_up_one};
 use crate::text::print::{complain, failed, print};
-use crate::text::timing::Span;
 
 /// `coracle status`.
 #[derive(Args)]
@@ -32,14 +31,15 @@ pub struct StatusArguments {
     #[arg(
         long,
         value_name = "TIME",
+        value_parser = duration::parse_seconds,
         num_args = 0..=1,
         require_equals = false,
         default_missing_value = "1s"
     )]
-    watch: Option<Span>,
+    watch: Option<Duration>,
     /// How long to wait for an answer
-    #[arg(long, value_name = "TIME", default_value = "3s")]
-    timeout: Span,
+    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = duration::parse_seconds)]
+    timeout: Duration,
 }
 
 /// Prints a node's status.
@@ -60,7 +60,7 @@ pub fn run(arguments: &StatusArguments) -> ExitCode {
         Ok(session) => session,
         Err(why) => return failed(format_args!("error: {why}")),
     };
-    limit(&mut session, Some(arguments.timeout.into()));
+    limit(&mut session, Some(arguments.timeout));
     let Some(interval) = arguments.watch else {
         return match show(arguments, &mut session) {
             Ok(()) => ExitCode::SUCCESS,
@@ -73,7 +73,7 @@ pub fn run(arguments: &StatusArguments) -> ExitCode {
             Err(Silence::Output(_)) => return ExitCode::SUCCESS,
             Err(why @ Silence::Node(_)) => complain(why),
         }
-        thread::sleep(Duration::from(interval));
+        thread::sleep(interval);
     }
 }
 

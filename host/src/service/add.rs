@@ -4,7 +4,7 @@ use std::io::{self, Error};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use coracle_service::{Definition, Interval, Summary, View};
+use coracle_service::{Definition, Summary, View};
 use coracle_store::lock::LONGEST_HOLD;
 
 use super::control::{self, Request};
@@ -141,12 +141,12 @@ fn with_default_ttl(site: &Site, mut spec: Spec, old: Option<&Spec>) -> io::Resu
     if let Some(device) = &new.watchdog {
         // The machines need the same TTL, although their devices may differ.
         let own = old.filter(|old| old.watchdog.is_some()).and_then(|old| old.ttl);
-        given = own.map(|ttl| ttl.0).or_else(|| ttl_elsewhere(site, new));
+        given = own.or_else(|| ttl_elsewhere(site, new));
         suited = suited.max(Driver::of(device).suited_ttl().unwrap_or_default());
     }
     let ttl = given.unwrap_or(suited.max(new.ttl()));
     if ttl != new.ttl() {
-        spec.definition.ttl = Some(Interval(ttl));
+        spec.definition.ttl = Some(ttl);
     }
     Ok(spec)
 }
@@ -162,7 +162,7 @@ fn ttl_elsewhere(site: &Site, definition: &Definition) -> Option<Duration> {
     reports.remove(&site.machine);
     let mut all = (1..).map(|count| TTL_STEP * count).take_while(|ttl| *ttl <= LONGEST_HOLD);
     all.find(|ttl| {
-        let digest = Definition { ttl: Some(Interval(*ttl)), ..definition.clone() }.digest();
+        let digest = Definition { ttl: Some(*ttl), ..definition.clone() }.digest();
         reports.values().any(|report| report.digest == digest)
     })
 }

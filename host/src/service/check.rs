@@ -4,13 +4,14 @@ use std::io::{self, Error, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
-use coracle_service::{Check, Interval, Probe};
+use coracle_server::duration;
+use coracle_service::{Check, Probe};
 
 use super::shell;
 
 /// Blocks until the check has passed, failed or timed out.
 pub fn run(service: &str, check: &Check) -> Result<(), String> {
-    let (probe, timeout) = (&check.probe, check.timeout.0);
+    let (probe, timeout) = (&check.probe, check.timeout);
     let Some(endpoint) = probe.endpoint() else {
         return shell::run(&probe.to_string(), &[("CORACLE_SERVICE", service.into())], timeout);
     };
@@ -22,7 +23,7 @@ pub fn run(service: &str, check: &Check) -> Result<(), String> {
     // The path may hold a secret, and this text is published.
     checked.map_err(|error| match error.kind() {
         ErrorKind::TimedOut | ErrorKind::WouldBlock => {
-            format!("{endpoint}: no answer within {}", Interval(timeout))
+            format!("{endpoint}: no answer within {}", duration::format(timeout))
         }
         _ => format!("{endpoint}: {error}"),
     })

@@ -4,7 +4,8 @@ use std::io::{self, Error};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use coracle_service::{Definition, Interval, Probe};
+use coracle_server::duration;
+use coracle_service::{Definition, Probe};
 use coracle_store::lock::LONGEST_HOLD;
 
 use super::shell;
@@ -21,7 +22,7 @@ pub fn of_ttl(site: &Site, definition: &Definition) -> io::Result<Option<String>
     let suited = suited_ttl(site)?;
     // Renewals may fail for about half of the TTL.
     Ok((ttl < suited.min(3 * election)).then(|| {
-        let [ttl, election, suited] = [ttl, election, suited].map(Interval);
+        let [ttl, election, suited] = [ttl, election, suited].map(duration::format);
         format!(
             "an election takes up to {election} here, so with a ttl of {ttl} the failure of another \
              machine can stop the service: use --ttl {suited}"

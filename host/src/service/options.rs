@@ -1,9 +1,11 @@
 //! The options of `coracle service add`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use coracle_service::{Address, Check, Definition, Interval, Probe, Resource};
+use coracle_server::duration;
+use coracle_service::{Address, Check, Definition, Probe, Resource};
 
 use super::site::Spec;
 
@@ -30,22 +32,22 @@ pub struct AddArguments {
     #[allow(rustdoc::bare_urls, rustdoc::broken_intra_doc_links, reason = "it is help text")]
     check: Option<Probe>,
     /// Pause between checks [default: 1s]
-    #[arg(long, value_name = "TIME", requires = "check")]
-    check_interval: Option<Interval>,
+    #[arg(long, value_name = "TIME", requires = "check", value_parser = duration::parse_seconds)]
+    check_interval: Option<Duration>,
     /// A check fails after this time [default: 5s]
-    #[arg(long, value_name = "TIME", requires = "check")]
-    check_timeout: Option<Interval>,
+    #[arg(long, value_name = "TIME", requires = "check", value_parser = duration::parse_seconds)]
+    check_timeout: Option<Duration>,
     /// The service has failed after this many failed checks in a row [default: 3]
     #[arg(long, value_name = "COUNT", requires = "check")]
     check_failures: Option<u32>,
     /// Ignore failed checks this long after a start, until one passes [default: 60s]
-    #[arg(long, value_name = "TIME", requires = "check")]
-    start_period: Option<Interval>,
+    #[arg(long, value_name = "TIME", requires = "check", value_parser = duration::parse_seconds)]
+    start_period: Option<Duration>,
     /// A start has failed if the units are not active after this time [default: no limit]
     ///
     /// Allow for the longest recovery of a database.
-    #[arg(long, value_name = "TIME")]
-    start_timeout: Option<Interval>,
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds)]
+    start_timeout: Option<Duration>,
     /// Check that each machine must pass to get the service, such as 'ping -c1 -W1 GATEWAY'
     ///
     /// It runs every second, also on a standby. A machine that fails it hands the service over, but
@@ -59,16 +61,16 @@ pub struct AddArguments {
     #[arg(long, value_name = "MACHINE")]
     prefer: Option<String>,
     /// Move back to the preferred machine once it has been ready this long [default: never]
-    #[arg(long, value_name = "TIME", requires = "prefer")]
-    failback: Option<Interval>,
+    #[arg(long, value_name = "TIME", requires = "prefer", value_parser = duration::parse_seconds)]
+    failback: Option<Duration>,
     /// How long the lock outlives a dead machine [default: 2.5s; 10s with --watchdog or the
     /// profile wan; 30s with Intel's watchdog; 60s with the profile quiet]
     ///
     /// At least 1s; 2s with an address; 5s with --watchdog. Above 10s, all machines must use the
     /// same value. With --watchdog, a service that is defined here or on another machine keeps its
     /// value unless you give one.
-    #[arg(long, value_name = "TIME")]
-    ttl: Option<Interval>,
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds)]
+    ttl: Option<Duration>,
     /// Self-fencing: let this watchdog device reset the machine if the service does not stop in time
     ///
     /// Several services can share one device.

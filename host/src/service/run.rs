@@ -117,7 +117,7 @@ fn run_agent(
         view_due: Instant::now() + FIRST_VIEW,
         may_feed: false,
     };
-    runner.agent.set_start_timeout(spec.get().start_timeout.map(|timeout| timeout.0));
+    runner.agent.set_start_timeout(spec.get().start_timeout);
     if runner.queue.is_first {
         runner.agent.set_first_since_boot();
     }
@@ -374,7 +374,7 @@ impl Runner {
         let definition = spec.definition.clone();
         self.agent.redefine(definition.clone(), now())?;
         self.resources.redefine(definition.clone());
-        self.agent.set_start_timeout(spec.start_timeout.map(|timeout| timeout.0));
+        self.agent.set_start_timeout(spec.start_timeout);
         if self.spec.replace(spec).definition.on_change != definition.on_change {
             self.hook_failure = None;
         }

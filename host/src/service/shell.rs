@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use coracle_service::Interval;
+use coracle_server::duration;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use crate::hold::code;
@@ -31,7 +31,7 @@ pub fn run(script: &str, variables: &[(&str, String)], timeout: Duration) -> Res
     }
     let killed = kill_process_group(Pid::from_child(&child), Signal::KILL);
     killed.map_err(Into::into).and_then(|()| child.wait()).map_err(|error| error.to_string())?;
-    Err(format!("not ended within {}", Interval(timeout)))
+    Err(format!("not ended within {}", duration::format(timeout)))
 }
 
 /// Held while a guard is started, or a command that may leave processes behind. Those must not

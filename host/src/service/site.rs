@@ -5,8 +5,10 @@ use std::io::{self, Error, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use coracle_service::{Definition, Interval, Probe};
+use coracle_server::duration;
+use coracle_service::{Definition, Probe};
 use rustix::process::geteuid;
 use serde::Deserialize;
 use toml::Spanned;
@@ -32,7 +34,7 @@ pub struct Spec {
     /// What this machine must pass to get the service. It may differ between machines.
     pub ready_check: Option<Probe>,
     /// After this time a start has failed. It may differ too.
-    pub start_timeout: Option<Interval>,
+    pub start_timeout: Option<Duration>,
 }
 
 impl Spec {
@@ -41,7 +43,7 @@ impl Spec {
         #[serde(rename_all = "kebab-case")]
         struct Local {
             ready_check: Option<Spanned<Probe>>,
-            start_timeout: Option<Spanned<Interval>>,
+            start_timeout: Option<Spanned<String>>,
         }
         let Local { ready_check, start_timeout } = source.parse()?;
         // A definition refuses unknown keys. Errors must keep their line numbers.
@@ -57,16 +59,19 @@ impl Spec {
             );
         }
         let definition = Source { text: &text, ..*source }.parse()?;
+        let parse = |text: Spanned<String>| {
+            duration::parse_seconds(text.get_ref()).map_err(|why| source.error(text.span(), why))
+        };
         Ok(Self {
             definition,
             ready_check: ready_check.map(Spanned::into_inner),
-            start_timeout: start_timeout.map(Spanned::into_inner),
+            start_timeout: start_timeout.map(parse).transpose()?,
         })
     }
 
     /// Checks that the parts fit together.
     pub fn validate(&self) -> Result<(), String> {
-        if self.start_timeout.is_some_and(|timeout| timeout.0.is_zero()) {
+        if self.start_timeout.is_some_and(|timeout| timeout.is_zero()) {
             return Err("start-timeout must be above zero; leave it out for no limit".to_owned());
         }
         self.definition.validate()
@@ -75,7 +80,7 @@ impl Spec {
     fn text(&self) -> Result<String, toml::ser::Error> {
         let local = [
             ("ready-check", self.ready_check.as_ref().map(Probe::to_string)),
-            ("start-timeout", self.start_timeout.as_ref().map(Interval::to_string)),
+            ("start-timeout", self.start_timeout.map(duration::format)),
         ];
         let lines = local
             .into_iter()

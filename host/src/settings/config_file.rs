@@ -1,5 +1,6 @@
 //! `coracle.toml`: this machine's name, its key, its node's options, and the cluster's machines.
 
+mod legacy;
 pub mod options;
 mod parse;
 pub mod reach;
@@ -13,6 +14,7 @@ use std::path::{Path, PathBuf};
 
 use coracle::NodeId;
 use coracle_server::address::{from_here, normalize};
+use coracle_server::duration;
 use coracle_server::limits::MAX_NODES;
 
 use crate::os::env;
@@ -98,7 +100,7 @@ impl ConfigFile {
         let profile = self.option("profile").map(|text| clap::ValueEnum::from_str(text, false));
         let arguments = crate::text::timing::TimingArguments {
             profile: profile.transpose()?.unwrap_or_default(),
-            heartbeat: self.option("heartbeat").map(str::parse).transpose()?,
+            heartbeat: self.option("heartbeat").map(duration::parse).transpose()?,
             election: self.option("election").map(str::parse).transpose()?,
         };
         arguments.timing()

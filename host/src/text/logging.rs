@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use env_logger::{Builder, Target};
 use log::LevelFilter;
+use time::UtcDateTime;
 
 use crate::os::sync::OnceLock;
 use crate::os::{self, env};
@@ -119,8 +120,9 @@ const LIMIT: Duration = Duration::from_secs(1);
 
 /// Formats a time as `2026-01-31 23:59:59,123`.
 fn readable(time: SystemTime) -> String {
-    let time = humantime::format_rfc3339_millis(time.max(UNIX_EPOCH)).to_string();
-    time.trim_end_matches('Z').replace('T', " ").replace('.', ",")
+    let time = UtcDateTime::from(time.max(UNIX_EPOCH));
+    let (hour, minute, second, milli) = time.as_hms_milli();
+    format!("{} {hour:02}:{minute:02}:{second:02},{milli:03}", time.date())
 }
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
-//! Heartbeat and election timeouts, and durations as they are written on the command line.
+//! Heartbeat and election timeouts, as they are written on the command line.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use clap::builder::{ValueParser, ValueParserFactory};
 use clap::{Args, ValueEnum};
 use coracle::{Ticks, Timing};
+use coracle_server::duration;
 
 /// Heartbeat and election options.
 #[derive(Args, Clone, Copy, Debug, Default)]
@@ -17,11 +17,11 @@ pub struct TimingArguments {
     #[arg(long, value_enum, value_name = "PROFILE", default_value_t)]
     pub profile: Profile,
     /// Heartbeat interval [default: from --profile; 50ms for lan]
-    #[arg(long, value_name = "TIME", value_parser = str::parse::<Span>)]
-    pub heartbeat: Option<Span>,
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    pub heartbeat: Option<Duration>,
     /// Range of the random election timeout [default: three to six heartbeats; 7s..10s for quiet]
     #[arg(long, value_name = "MIN..MAX")]
-    pub election: Option<SpanRange>,
+    pub election: Option<DurationRange>,
 }
 
 /// A timing preset.
@@ -40,10 +40,9 @@ pub enum Profile {
 impl Profile {
     fn timing(self) -> Timing {
         match self {
-            Self::Lan => Timing {
-                retransmit_min: Ticks(RETRANSMIT_MIN.0),
-                ..Timing::from_heartbeat(Ticks(HEARTBEAT.0))
-            },
+            Self::Lan => {
+                Timing { retransmit_min: RETRANSMIT_MIN, ..Timing::from_heartbeat(HEARTBEAT) }
+            }
             Self::Wan => Timing::wan(SECOND),
             Self::Quiet => Timing::quiet(SECOND),
         }
@@ -67,111 +66,70 @@ impl TimingArguments {
     /// An explanation, if the timeouts are inconsistent.
     pub fn timing(&self) -> Result<Timing, String> {
         let profile = self.profile.timing();
-        let heartbeat = self.heartbeat.unwrap_or(Span(profile.heartbeat.0));
         // Scale elections to an explicit heartbeat: the profile's could be shorter than it.
-        let usual = match self.heartbeat {
-            Some(heartbeat) => Timing::from_heartbeat(Ticks(heartbeat.0)),
-            None => profile,
-        };
-        let between =
-            SpanRange { min: Span(usual.election_min.0), max: Span(usual.election_max.0) };
-        let SpanRange { min, max } = self.election.unwrap_or(between);
-        if heartbeat.0 < MIN_SPAN.0 || max.0 > MAX_SPAN.0 {
-            return Err(format!(
-                "heartbeat and election timeouts must be from {MIN_SPAN} to {MAX_SPAN}"
-            ));
+        let mut timing = self.heartbeat.map_or(profile, |it| Timing::from_heartbeat(ticks(it)));
+        timing.retransmit_min = profile.retransmit_min.min(timing.heartbeat);
+        if let Some(DurationRange { min, max }) = self.election {
+            (timing.election_min, timing.election_max) = (ticks(min), ticks(max));
         }
-        if min.0 <= heartbeat.0 {
+        let Timing { heartbeat, election_min: min, election_max: max, .. } = timing;
+        let show = |ticks: Ticks| duration::format(Duration::from_micros(ticks.0));
+        if heartbeat < MIN_HEARTBEAT || max > MAX_ELECTION {
+            let (least, most) = (show(MIN_HEARTBEAT), show(MAX_ELECTION));
+            return Err(format!("heartbeat and election timeouts must be from {least} to {most}"));
+        }
+        if min <= heartbeat {
+            let (min, heartbeat) = (show(min), show(heartbeat));
             return Err(format!(
                 "the shortest election timeout ({min}) must be longer than the heartbeat \
                  ({heartbeat}), or every heartbeat comes too late"
             ));
         }
-        if max.0 < min.0 {
+        if max < min {
+            let (min, max) = (show(min), show(max));
             return Err(format!(
                 "the longest election timeout ({max}) is below the shortest ({min})"
             ));
         }
-        Ok(Timing {
-            heartbeat: Ticks(heartbeat.0),
-            election_min: Ticks(min.0),
-            election_max: Ticks(max.0),
-            retransmit_min: profile.retransmit_min.min(Ticks(heartbeat.0)),
-        })
+        Ok(timing)
     }
 }
 
-/// A duration in microseconds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Span(pub u64);
-
-/// A range of durations.
+/// A range of durations, written as `150ms..300ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SpanRange {
+pub struct DurationRange {
     /// The lower bound.
-    pub min: Span,
+    pub min: Duration,
     /// The upper bound.
-    pub max: Span,
+    pub max: Duration,
 }
 
-impl From<Span> for Duration {
-    fn from(span: Span) -> Self {
-        Self::from_micros(span.0)
-    }
-}
-
-/// Options such as `--timeout` read a bare number as seconds, as other programs do. Heartbeats and
-/// elections are usually in milliseconds, so they require a unit.
-impl ValueParserFactory for Span {
-    type Parser = ValueParser;
-
-    fn value_parser() -> Self::Parser {
-        ValueParser::new(in_seconds)
-    }
-}
-
-fn in_seconds(text: &str) -> Result<Span, String> {
-    let span = coracle_server::Span::read_seconds(text);
-    span.map(|span| Span(span.0)).ok_or_else(|| wrong(text))
-}
-
-fn wrong(text: &str) -> String {
-    format!("{text:?} is not a duration: write 500us, 50ms, 1.5s or 2m")
-}
-
-impl FromStr for Span {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        if coracle_server::Span::lacks_unit(text) {
-            return Err(format!("{text:?} needs a unit, such as {text}s or {text}ms"));
-        }
-        coracle_server::Span::read(text).map(|span| Self(span.0)).ok_or_else(|| wrong(text))
-    }
-}
-
-impl FromStr for SpanRange {
+impl FromStr for DurationRange {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (min, max) = text
             .split_once("..")
             .ok_or_else(|| format!("{text:?} is not a range: write 150ms..300ms"))?;
-        Ok(Self { min: min.parse()?, max: max.parse()? })
+        Ok(Self { min: duration::parse(min)?, max: duration::parse(max)? })
     }
 }
 
-impl fmt::Display for Span {
+impl fmt::Display for DurationRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        coracle_server::Span(self.0).fmt(f)
+        write!(f, "{}..{}", duration::format(self.min), duration::format(self.max))
     }
+}
+
+fn ticks(duration: Duration) -> Ticks {
+    Ticks(duration::micros(duration))
 }
 
 const SECOND: Ticks = Ticks(1_000_000);
-const HEARTBEAT: Span = Span(50_000);
-const RETRANSMIT_MIN: Span = Span(100);
-const MIN_SPAN: Span = Span(1000);
-const MAX_SPAN: Span = Span(3_600_000_000);
+const HEARTBEAT: Ticks = Ticks(50_000);
+const RETRANSMIT_MIN: Ticks = Ticks(100);
+const MIN_HEARTBEAT: Ticks = Ticks(1000);
+const MAX_ELECTION: Ticks = Ticks(3_600_000_000);
 
 #[cfg(test)]
 mod tests {
@@ -188,7 +146,7 @@ mod tests {
     ) -> Result<(u64, u64, u64), String> {
         let arguments = TimingArguments {
             profile,
-            heartbeat: (!heartbeat.is_empty()).then(|| heartbeat.parse().unwrap()),
+            heartbeat: (!heartbeat.is_empty()).then(|| duration::parse(heartbeat).unwrap()),
             election: (!election.is_empty()).then(|| election.parse().unwrap()),
         };
         let Timing { heartbeat, election_min, election_max, .. } = arguments.timing()?;
@@ -196,50 +154,11 @@ mod tests {
     }
 
     #[test]
-    fn a_span_has_a_number_and_a_unit() {
-        for (text, micros) in [
-            ("50ms", 50_000),
-            ("1.5s", 1_500_000),
-            ("500us", 500),
-            ("0.1ms", 100),
-            ("6s", 6_000_000),
-            ("1m", 60_000_000),
-            ("1.5m", 90_000_000),
-            ("2h", 7_200_000_000),
-        ] {
-            assert_eq!(text.parse(), Ok(Span(micros)), "{text}");
-        }
-        for text in ["", "ms", "-5ms", "5 5ms", "1.5us", ".5s", "1.s", "1e3ms", "1.0001ms"] {
-            assert!(text.parse::<Span>().is_err(), "{text}");
-        }
-        assert!(format!("{}s", u64::MAX).parse::<Span>().is_err());
-        assert!(format!("{}m", u64::MAX / 1_000_000).parse::<Span>().is_err());
-        let without_unit = "5".parse::<Span>().unwrap_err();
-        assert_eq!(without_unit, "\"5\" needs a unit, such as 5s or 5ms");
-        let without_unit = "150..300ms".parse::<SpanRange>().unwrap_err();
-        assert_eq!(without_unit, "\"150\" needs a unit, such as 150s or 150ms");
-        assert!(
-            "0.5".parse::<Span>().unwrap_err().starts_with("\"0.5\" needs a unit, such as 0.5s")
-        );
-        assert!("150ms".parse::<SpanRange>().is_err());
-    }
-
-    #[test]
-    fn only_where_no_node_is_driven_by_it_a_number_alone_is_in_seconds() {
-        for (text, micros) in [("5", 5_000_000), ("0.5", 500_000), ("0", 0), ("300ms", 300_000)] {
-            assert_eq!(in_seconds(text), Ok(Span(micros)), "{text}");
-        }
-        for text in ["", ".", "5.", "-5", "five", "5 5s", "0.0000001"] {
-            assert!(in_seconds(text).is_err(), "{text}");
-        }
-        assert!("5".parse::<Span>().is_err());
-    }
-
-    #[test]
-    fn a_span_is_shown_as_it_is_written() {
-        for text in ["50ms", "1.5s", "500us", "1.05s", "6s", "1.001ms"] {
-            assert_eq!(text.parse::<Span>().unwrap().to_string(), text);
-        }
+    fn a_range_has_two_durations_with_units() {
+        let range = |text: &str| text.parse::<DurationRange>().map(|range| range.to_string());
+        assert_eq!(range("150 ms..1m").unwrap(), "150ms..60s");
+        assert_eq!(range("150..300ms").unwrap_err(), "\"150\" needs a unit, such as 150s or 150ms");
+        assert!(range("150ms").is_err());
     }
 
     #[test]

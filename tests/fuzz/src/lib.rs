@@ -37,7 +37,6 @@ mod system {
 #[path = "../../../host/src/text"]
 mod text {
     pub mod commands;
-    pub mod timing;
 }
 
 use coracle_devices::files as fake;

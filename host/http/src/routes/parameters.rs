@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::{HeaderMap, Uri, header};
-use coracle_server::Span;
+use coracle_server::duration;
 use coracle_store::{LeaseId, Life, Version};
 
 use crate::reply::Problem;
@@ -111,10 +111,7 @@ pub fn life(span: Option<Duration>, lease: Option<u64>) -> Result<Life, Problem>
 
 /// Parses a duration. The default unit is seconds.
 pub fn span(text: &str) -> Result<Duration, Problem> {
-    let span = Span::read_seconds(text).map(|span| Duration::from_micros(span.0));
-    span.ok_or_else(|| {
-        Problem::bad(format!("{text:?} is not a duration: write 500ms, 30s, 5m, 2h or 7d"))
-    })
+    duration::parse_seconds(text).map_err(Problem::bad)
 }
 
 /// Parses decimal digits, without a sign.

@@ -1,11 +1,12 @@
 //! The TLS certificates of clients that a node has refused.
 
 use std::fmt;
+use std::time::Duration;
 
 use coracle::Status;
 use serde::Serialize;
 
-use crate::text::span::Span;
+use crate::text::duration;
 
 /// Why a client's certificate is refused, with its number in a status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,6 +98,6 @@ impl fmt::Display for Refusals {
             1 => f.write_str("a client certificate")?,
             _ => write!(f, "client certificates {count} times, the last")?,
         }
-        write!(f, " {} ago: {reason}", Span(seconds_ago.max(1).saturating_mul(1_000_000)))
+        write!(f, " {} ago: {reason}", duration::format(Duration::from_secs(seconds_ago.max(1))))
     }
 }

@@ -1,11 +1,12 @@
 //! The text form of a status.
 
 use std::fmt::{self, Write};
+use std::time::Duration;
 
 use coracle::{Counters, NodeId};
 
 use super::{Fill, Form, Health, Log, Part, Peer, Progress, Upgrade};
-use crate::text::span::Span;
+use crate::text::duration;
 
 /// A machine's name in parentheses after a space, or nothing.
 pub(super) struct Beside<'a>(pub Option<&'a String>);
@@ -41,8 +42,8 @@ impl fmt::Display for Form {
                 )?;
             }
             None => {
-                let since = Span(self.health.leaderless_for / 1000 * 1000);
-                writeln!(f, "leader        not known, for {since}")?;
+                let since = Duration::from_millis(self.health.leaderless_for / 1000);
+                writeln!(f, "leader        not known, for {}", duration::format(since))?;
             }
         }
         self.health.fmt(f)?;
@@ -118,7 +119,7 @@ impl fmt::Display for Health {
             write!(
                 f,
                 ", which has not finished a write for {}",
-                Span(unwritten_for / 1000 * 1000)
+                duration::format(Duration::from_millis(unwritten_for / 1000))
             )?;
         }
         writeln!(f)
@@ -168,9 +169,11 @@ impl fmt::Display for Peer {
         if let Some(Progress { matched, next, round_trip, silent_for, in_flight_bytes, .. }) =
             &self.progress
         {
-            let round_trip =
-                round_trip.map_or_else(|| "-".to_owned(), |span| Span(span).to_string());
-            let silent = Span(silent_for / 1000 * 1000);
+            let round_trip = round_trip.map_or_else(
+                || "-".to_owned(),
+                |span| duration::format(Duration::from_micros(span)),
+            );
+            let silent = duration::format(Duration::from_millis(silent_for / 1000));
             // A string takes whatever is written to it.
             let _written = write!(
                 line,

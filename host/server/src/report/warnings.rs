@@ -1,13 +1,14 @@
 //! Warnings derived from a node's status.
 
 use std::fmt;
+use std::time::Duration;
 
 use coracle::{Condition, Crowding, NodeId, StaleCredentials, Status, Ticks, Upgrade, Version};
 use serde::Serialize;
 
 use super::copies::Copies;
 use super::diagnosis::Diagnosis;
-use crate::text::span::Span;
+use crate::text::duration;
 
 /// A problem of a running node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -236,8 +237,8 @@ pub const fn never_lead_remedy(is_durable: bool) -> &'static str {
 }
 
 /// In whole milliseconds.
-const fn rounded(span: u64) -> Span {
-    Span(span / 1000 * 1000)
+fn rounded(span: u64) -> String {
+    duration::format(Duration::from_millis(span / 1000))
 }
 
 impl fmt::Display for Warning {

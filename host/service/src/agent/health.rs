@@ -69,12 +69,12 @@ impl Monitor {
         self.passed_after = self.passed_after.or(outcome.is_ok().then_some(age));
         let has_passed = self.passed_after.is_some();
         self.is_overdue = !has_passed && self.second_chance.is_some_and(|limit| limit <= age);
-        let counts = has_passed || check.start_period.0 <= age;
+        let counts = has_passed || check.start_period <= age;
         self.failures =
             if outcome.is_err() && counts { self.failures.saturating_add(1) } else { 0 };
         self.streak = if outcome.is_err() { self.streak.saturating_add(1) } else { 0 };
         self.problem = outcome.err().map(|why| format!("the check has failed: {why}"));
-        self.check_at = Some(now + check.interval.0);
+        self.check_at = Some(now + check.interval);
     }
 
     pub(super) fn on_inspection(&mut self, fault: Option<(Step, String)>) {

@@ -59,8 +59,7 @@ impl Placement {
         if prefer != self.prefer {
             (self.prefer, self.preferred_since) = (prefer, None);
         }
-        (self.failback, self.digest) =
-            (definition.failback.map(|delay| delay.0), definition.digest());
+        (self.failback, self.digest) = (definition.failback, definition.digest());
     }
 
     pub(super) fn machine(&self) -> &str {

@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind, Read};
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
+use coracle_server::duration;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl::{set_child_subreaper, set_pdeathsig};
@@ -15,7 +16,6 @@ use nix::unistd::{Pid, getpgid};
 
 use super::id::Numbering;
 use super::{ORPHANS, Task, inherited, reach, report, stage, tree, warn};
-use crate::text::timing::Span;
 
 /// Runs the task's `--on-gain` or its command, and returns the status.
 pub fn run(
@@ -65,7 +65,7 @@ pub fn passed_on() -> SigSet {
 
 /// The message for a hook that took too long.
 pub fn timed_out(option: &str, task: &Task) -> String {
-    let limit = Span(u64::try_from(task.hook_timeout.as_micros()).unwrap_or(u64::MAX));
+    let limit = duration::format(task.hook_timeout);
     format!("the command of {option} has not ended within {limit}: killing it; see --hook-timeout")
 }
 

@@ -160,9 +160,7 @@ impl Hold<'_> {
             self.say("ignoring SIGHUP: there is no command to reload; still waiting");
         }
         let HoldArguments { wait, is_try, .. } = self.arguments;
-        let longest = wait
-            .map(Duration::from)
-            .or(is_try.then_some(self.arguments.ttl.max(DEFAULT_HOLD) + MORE_TO_TRY));
+        let longest = wait.or(is_try.then_some(self.arguments.ttl.max(DEFAULT_HOLD) + MORE_TO_TRY));
         if longest.is_some_and(|longest| begun.elapsed() >= longest) {
             let why = obstacle.map(|why| format!(": {why}")).unwrap_or_default();
             // Had another machine held the lock, `--try` would have ended at once.

@@ -8,7 +8,7 @@ use coracle_server::limits::MAX_NODES;
 use crate::faults::{FAULTS, RandomFaults};
 #[cfg(feature = "http")]
 use crate::node::http::HttpArguments;
-use crate::text::timing::{SpanRange, TimingArguments};
+use crate::text::timing::{DurationRange, TimingArguments};
 
 /// `coracle cluster`.
 #[derive(Args)]
@@ -47,7 +47,7 @@ pub struct ClusterArguments {
     pub sealed: bool,
     /// Range of the nodes' random election timeout [default: 150ms..300ms]
     #[arg(long, value_name = "MIN..MAX", value_parser = election, conflicts_with = "script")]
-    pub election: Option<SpanRange>,
+    pub election: Option<DurationRange>,
     /// Run this chistributed script instead of the prompt, or - for standard input. Its commands
     /// look like `set -n node-1 -k A -v 42`
     #[arg(long, value_name = "FILE", conflicts_with_all = ["memory", "witness"])]
@@ -85,7 +85,7 @@ impl ClusterArguments {
 }
 
 /// Parses an election timeout that the nodes will accept.
-fn election(text: &str) -> Result<SpanRange, String> {
+fn election(text: &str) -> Result<DurationRange, String> {
     let range = text.parse()?;
     TimingArguments { election: Some(range), ..TimingArguments::default() }.timing()?;
     Ok(range)

@@ -15,7 +15,7 @@ use crate::os::process::{ChildStdout, Command, Stdio};
 use crate::os::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use crate::os::{self, Instant, thread};
 use crate::settings::key;
-use crate::text::timing::SpanRange;
+use crate::text::timing::DurationRange;
 
 /// A member of the cluster, with its address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub struct Nodes {
     /// The witness, if there is one.
     witness: Option<NodeId>,
     /// The election timeout, unless it is the default.
-    election: Option<SpanRange>,
+    election: Option<DurationRange>,
     pace: Pace,
     /// Present if the cluster has options for faults.
     tally: Option<Tally>,
@@ -79,7 +79,7 @@ impl Nodes {
     pub fn new(
         members: Vec<PlacedNode>,
         witness: Option<NodeId>,
-        election: Option<SpanRange>,
+        election: Option<DurationRange>,
         tally: Option<Tally>,
         children: Children,
     ) -> Self {
@@ -101,7 +101,7 @@ impl Nodes {
 
     /// The extra time that `--election` and the pace need for two rounds of voting.
     pub fn election_delay(&self) -> Duration {
-        let longest = self.election.map(|range| Duration::from(range.max));
+        let longest = self.election.map(|range| range.max);
         match self.pace {
             Pace::Normal => 2 * longest.unwrap_or_default(),
             Pace::Slow => 2 * SLOWDOWN * longest.unwrap_or(DEFAULT_ELECTION_MAX),
@@ -225,7 +225,7 @@ impl Nodes {
         let is_peer = |other: &&PlacedNode| !forgets || self.founders.contains(&other.id);
         let others = self.members.iter().filter(|other| other.id != id).filter(is_peer);
         let others = others.map(|other| ("--peer", format!("{}={}", other.id, other.address)));
-        let election = self.election.map(|it| ("--election", format!("{}..{}", it.min, it.max)));
+        let election = self.election.map(|it| ("--election", it.to_string()));
         let all = own.into_iter().chain(others).chain(folder).chain(election);
         let all = all.flat_map(|(name, value)| [name.to_owned(), value]);
         let waits = self.waiting.contains(&id).then(|| "--wait-to-be-added".to_owned());

@@ -4,11 +4,11 @@ use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
-use std::time::{Duration, UNIX_EPOCH};
 
 use coracle_store::{Backup, STANDARD_CAPACITY, Store};
 use num_bigint::BigInt;
 use serde::Serialize;
+use time::UtcDateTime;
 
 use crate::operate::contents::{Contents, ETCD_SNAPSHOT, read_start};
 use crate::os;
@@ -93,9 +93,9 @@ impl fmt::Display for BackupSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { backup, bytes, created, epoch, level, version, keys, store_bytes } = self;
         writeln!(f, "backup        {backup}, {bytes} bytes, its checksum is right")?;
-        if *created < YEAR_10000 {
-            let date = humantime::format_rfc3339(UNIX_EPOCH + Duration::from_secs(*created));
-            writeln!(f, "taken         {date}")?;
+        if let Ok(Ok(time)) = i64::try_from(*created).map(UtcDateTime::from_unix_timestamp) {
+            let (hour, minute, second) = time.as_hms();
+            writeln!(f, "taken         {}T{hour:02}:{minute:02}:{second:02}Z", time.date())?;
         } else {
             writeln!(f, "taken         {created} seconds after 1970")?;
         }
@@ -107,6 +107,3 @@ impl fmt::Display for BackupSummary {
         write!(f, "keys          {keys}, in {store_bytes} bytes")
     }
 }
-
-/// The first second that RFC 3339 cannot express.
-const YEAR_10000: u64 = 253_402_300_800;

@@ -160,7 +160,7 @@ fn network_problem(definition: &Definition) -> io::Result<Option<String>> {
 
 const fn ready_check(probe: Probe) -> Check {
     let mut check = Check::new(probe);
-    check.timeout.0 = Duration::from_secs(2);
+    check.timeout = Duration::from_secs(2);
     check
 }
 

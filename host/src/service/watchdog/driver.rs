@@ -5,7 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use coracle_service::{Deadlines, Interval};
+use coracle_server::duration;
+use coracle_service::Deadlines;
 use coracle_store::lock::LONGEST_HOLD;
 
 /// The properties of a driver. A file that stands in for a device has none.
@@ -64,7 +65,7 @@ impl Driver {
     /// If the service must not start.
     pub fn judge(self, ttl: Duration, shortest: Option<u32>) -> Result<Option<String>, String> {
         let allowed = Deadlines::watchdog_seconds(ttl);
-        let needed = shortest.and_then(|timeout| self.ttl_for(timeout)).map(Interval);
+        let needed = shortest.and_then(|timeout| self.ttl_for(timeout)).map(duration::format);
         match (shortest, needed) {
             (Some(timeout), _) if self.latest_reset(timeout) <= allowed => Ok(None),
             // It is late only after two faults, and earlier versions have run such definitions.

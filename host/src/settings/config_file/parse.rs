@@ -11,6 +11,7 @@ use coracle_server::limits::MAX_NODES;
 use serde::Deserialize;
 use toml::{Spanned, Value};
 
+use super::legacy::respelled;
 use super::options::{Known, resolve};
 use super::{ConfigFile, Machine, VERSION, default_data_dir, unknown_machine};
 use crate::settings::machines::check_name;
@@ -64,7 +65,7 @@ pub fn parse(source: &Source<'_>) -> io::Result<ConfigFile> {
             key @ ("version" | "name" | "key-file") => {
                 Err(format!("`{key}` belongs at the top, before the first table"))
             }
-            key => known.option(key, value, directory),
+            key => known.option(key, respelled(key, value).as_ref().unwrap_or(value), directory),
         };
         let option = option.map_err(|why| source.error(key.span(), why))?;
         match option.value() {

@@ -29,6 +29,13 @@ fn version_1_keeps_its_meaning() {
 }
 
 #[test]
+#[cfg(feature = "etcd")]
+fn a_progress_interval_may_have_an_earlier_spelling() {
+    let file = parse(&FROZEN.replace("priority = 50", "etcd-progress = \"1 500millis\"")).unwrap();
+    assert_eq!(file.option("etcd-progress"), Some("1.5s"));
+}
+
+#[test]
 fn a_file_may_be_saved_on_windows() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("coracle.toml");

@@ -4,7 +4,6 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::Duration;
 
 use coracle::{Epoch, Index};
 use coracle_disk::DiskError;
@@ -207,7 +206,7 @@ impl Repeat<'_> {
             return Ok(None);
         }
         let mut client = connect(self.arguments, &servers, &self.invitation)?;
-        client.session().limit(self.arguments.machine.timeout.map_or(2 * PROBE, Duration::from));
+        client.session().limit(self.arguments.machine.timeout.unwrap_or(2 * PROBE));
         let Membership { registry, members } = Membership::read(&mut client)?;
         Ok(Some(Inviter { client, registry, members }))
     }

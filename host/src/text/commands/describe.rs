@@ -1,14 +1,16 @@
 //! Formats commands for the log and for answers.
 
+use std::time::Duration;
+
 use coracle_machines::store::{
     Command, Condition, Expected, LeaseId, Life, List, MAX_OPERATIONS, MAX_PIECE_BYTES, Operation,
     Value,
 };
+use coracle_server::duration;
 use coracle_store::internal::integer::to_big;
 use log::{Level, log_enabled};
 
 use super::decode;
-use crate::text::timing::Span;
 
 /// Formats a command as a user would type it. A sum keeps the log's established form, `Add(5, 3)`.
 pub fn describe(command: &Command<'_>) -> String {
@@ -131,7 +133,7 @@ fn brief(value: &[u8]) -> String {
 
 /// Formats a duration given in milliseconds.
 pub fn in_words(span: u64) -> String {
-    Span(span.saturating_mul(1000)).to_string()
+    duration::format(Duration::from_millis(span))
 }
 
 #[cfg(test)]

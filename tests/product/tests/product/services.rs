@@ -9,7 +9,7 @@ use std::time::Duration;
 use coracle_devices::chance::Chance;
 use coracle_devices::network::Partition;
 use coracle_product::{Sim, Spec, Trace};
-use coracle_service::{Check, Definition, Interval, Resource, Summary, View, changes};
+use coracle_service::{Check, Definition, Resource, Summary, View, changes};
 use coracle_store::Change;
 
 use server::{SERVICE, Server, World};
@@ -17,7 +17,7 @@ use server::{SERVICE, Server, World};
 fn shop(ttl: Option<u64>, has_address: bool) -> Definition {
     let mut resources = vec![Resource::Unit("shop.service".to_owned())];
     resources.extend(has_address.then(|| Resource::Address("10.0.0.100/24".parse().unwrap())));
-    let ttl = ttl.map(|ttl| Interval(Duration::from_millis(ttl)));
+    let ttl = ttl.map(Duration::from_millis);
     let definition = Definition { ttl, resources, ..Definition::default() };
     definition.validate().unwrap();
     definition
@@ -117,7 +117,7 @@ fn a_move_reaches_its_target_past_other_machines() {
 #[test]
 fn the_service_fails_back_after_the_delay_and_avoids_a_machine_in_maintenance() {
     Sim::test(|sim| {
-        let (prefer, failback) = (Some("m1".to_owned()), Some(Interval(Duration::from_secs(20))));
+        let (prefer, failback) = (Some("m1".to_owned()), Some(Duration::from_secs(20)));
         let (_, servers) = start(sim, 0, 2, &Definition { prefer, failback, ..shop(None, true) });
         commit(sim, &changes::drain("m1", true));
         until_serves(sim, &servers[1]);
@@ -132,7 +132,7 @@ fn the_service_fails_back_after_the_delay_and_avoids_a_machine_in_maintenance() 
 #[test]
 fn the_service_does_not_fail_back_to_a_broken_machine_until_it_is_moved_there() {
     Sim::test(|sim| {
-        let (prefer, failback) = (Some("m1".to_owned()), Some(Interval(Duration::from_secs(5))));
+        let (prefer, failback) = (Some("m1".to_owned()), Some(Duration::from_secs(5)));
         let check = Some(Check::new("true".parse().unwrap()));
         let definition = Definition { prefer, failback, check, ..shop(None, true) };
         let (world, servers) = start(sim, 0, 2, &definition);
@@ -256,7 +256,7 @@ fn storm(seed: u64, is_guarded: bool) -> Result<(), String> {
                 9 => {
                     let changed = Definition {
                         prefer: Some(servers[any].name()),
-                        failback: chance.coin().then_some(Interval(span)),
+                        failback: chance.coin().then_some(span),
                         restarts: Some(chance.pick(&[0, 3])),
                         check: chance.coin().then(|| Check::new("true".parse().unwrap())),
                         ..definition.clone()
