@@ -48,7 +48,7 @@ use crate::settings::machines::with_host_name;
 use crate::settings::state_machine::machine;
 use crate::settings::{key, memory};
 use crate::setup::lineage;
-use crate::system::lines::{Line, in_utf8, read_line};
+use crate::system::lines::{Line, Lines};
 #[cfg(linux)]
 use crate::system::notify::Notifier;
 use crate::system::{heap, platform, signals, threads};
@@ -475,17 +475,10 @@ fn serve(member: &Member, roster: &Roster, init: &BigInt) -> io::Result<()> {
 
 /// Reads standard input to its end, and says for how long what was read may still wait.
 fn read_ahead(lines: &SyncSender<io::Result<Line>>, is_terminal: bool) -> Duration {
-    let mut input = match in_utf8(os::stdin().lock()) {
-        Ok(input) => input,
-        Err(error) => {
-            // Without the console it is told to nobody.
-            let _told = lines.send(Err(error));
-            return LAST_COMMAND_LIMIT;
-        }
-    };
+    let mut input = Lines::new(os::stdin().lock());
     let (mut last, mut is_empty) = (Instant::now(), true);
     loop {
-        let line = read_line(&mut input);
+        let line = input.read();
         if let Ok(Line::End) = line {
             break;
         }

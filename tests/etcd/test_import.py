@@ -280,7 +280,7 @@ def test_tls_verifies_etcd_and_presents_a_certificate(cluster, etcd):
         ((trust, f"--cert={foreign}/app.crt", f"--key={foreign}/app.key"), "", "--cert"),
         ((f"--cacert={foreign}/ca.crt", *identity), "", "invalid peer certificate"),
         ((trust, identity[0], f"--key={foreign}/app.key"), "", "app.key: it is not the key of"),
-        ((f"--cacert={pki}/app.key",), "", "app.key: it has no certificate"),
+        ((f"--cacert={pki}/app.key",), "", "app.key: it contains no certificate"),
         ((f"--cacert={pki}/absent",), "", "absent: No such file"),
     ]:
         assert text in etcd.copy(*options, endpoints=endpoints, status=1)

@@ -18,6 +18,7 @@ mod x509;
 
 pub use access::{Grant, monitor_token, operator_token, token};
 pub use bodies::Lane;
+pub use certificate::{read_chain, read_key};
 pub use protocol::{Busy, Peer, Protocol};
 pub use settings::{Certificate, Settings, Tokens};
 pub use write_timeout::Stream;

@@ -61,6 +61,6 @@ pub use gateway::{
     Busy, Certificate, Ending, Gateway, Peer, Protocol, Settings, Stream, Tokens, monitor_token,
     operator_token, token,
 };
-pub use gateway::{Grant, Lane};
+pub use gateway::{Grant, Lane, read_chain, read_key};
 pub use scene::{Actor, Fate, Scene};
 pub use sightings::{Report, Sightings, Tap};

@@ -159,7 +159,7 @@ pub use storage::STAGING;
 #[doc(hidden)] // For `coracle restore`.
 pub use survivor::move_up;
 #[doc(hidden)] // For `coracle-http`, `coracle-service` and the program.
-pub use text::duration;
+pub use text::{duration, unicode};
 pub use witness::Witness;
 
 // The rest is documented by topic, and can be imported from the root too.

@@ -3,3 +3,4 @@
 pub mod duration;
 pub mod entries;
 pub mod token;
+pub mod unicode;

@@ -18,6 +18,7 @@ use crate::operate::member::adding::{self, Newcomer, Unfinished, say};
 use crate::settings::config_file::options::NodeOption;
 use crate::settings::servers::{ServersArguments, look_up_given};
 use crate::settings::{config_file, key};
+use crate::system::lines::first_line;
 use crate::text::print::complain;
 use crate::text::timing::{DurationRange, Profile, TimingArguments};
 
@@ -279,7 +280,7 @@ fn read_password(network: &str) -> Result<String, String> {
     let read = || -> io::Result<Option<String>> {
         let input = io::stdin();
         if !input.is_terminal() {
-            return input.lines().next().transpose();
+            return first_line(input.lock());
         }
         let usual = termios::tcgetattr(&input)?;
         let mut hidden = usual.clone();
@@ -287,7 +288,7 @@ fn read_password(network: &str) -> Result<String, String> {
         hidden.local_modes |= LocalModes::ECHONL;
         termios::tcsetattr(&input, OptionalActions::Now, &hidden)?;
         let line = write!(io::stderr(), "Password of {network:?} (empty if it is open): ")
-            .and_then(|()| io::stdin().lines().next().transpose());
+            .and_then(|()| first_line(input.lock()));
         termios::tcsetattr(&input, OptionalActions::Now, &usual)?;
         line
     };

@@ -7,7 +7,7 @@ use coracle_server::duration;
 use coracle_store::{Change, Mutation, Precondition, Version};
 
 use super::operands::{check_value, checked_key, checked_prefix, span};
-use crate::system::lines::{Line, MAX_LINE_BYTES, in_utf8, read_bounded_line};
+use crate::system::lines::{Line, Lines, MAX_LINE_BYTES};
 use crate::text::commands::{
     LineError, only_word, set_option, split_pair, split_set, split_verb, split_word,
 };
@@ -20,17 +20,18 @@ pub struct Transaction {
 }
 
 impl Transaction {
-    /// Parses the input, skipping blank lines and `#` comments.
+    /// Parses the input, skipping blank lines and `#` comments. Text has no zero byte, so it cannot
+    /// name a reserved key.
     ///
     /// # Errors
     /// Names the invalid line.
     pub fn read(input: impl BufRead) -> Result<Self, String> {
         let failed = |error| format!("standard input: {error}");
-        let mut input = in_utf8(input).map_err(failed)?;
+        let mut input = Lines::new(input);
         let mut read = Self { change: Change::default(), lines: Vec::new() };
         let mut bytes = 0;
         for number in 1.. {
-            let line = match read_bounded_line(&mut input).map_err(failed)? {
+            let line = match input.read_bounded().map_err(failed)? {
                 Some(Line::Text(line)) => line,
                 Some(Line::Unreadable(why)) => return Err(format!("line {number}: {why}")),
                 Some(Line::End) => break,
@@ -65,29 +66,13 @@ impl Transaction {
             if !self.change.operations.is_empty() {
                 return Err("conditions go before operations".to_owned());
             }
-            check_owner(&condition.0)?;
             self.change.conditions.push(condition);
             self.lines.push(number);
         } else {
-            let operation = operation(verb, rest)?;
-            if let Mutation::Set { key, .. }
-            | Mutation::Delete { key }
-            | Mutation::DeletePrefix { prefix: key } = &operation
-            {
-                check_owner(key)?;
-            }
-            self.change.operations.push(operation);
+            self.change.operations.push(operation(verb, rest)?);
         }
         Ok(())
     }
-}
-
-/// Refuses reserved keys, such as the queue entries of locks.
-fn check_owner(key: &[u8]) -> Result<(), String> {
-    if key.first() != Some(&0) {
-        return Ok(());
-    }
-    Err("keys that begin with a zero byte are reserved: choose another key".to_owned())
 }
 
 fn condition(verb: &str, rest: &str) -> Result<Option<(Vec<u8>, Precondition)>, LineError> {
@@ -246,10 +231,10 @@ mod tests {
             ("set --if-absent k v", "line 1: a condition has a line of its own"),
             ("set --ttl 1s --lease 7 k v", "line 1: a key can have only one --ttl or --lease"),
             ("set --ttl soon a b", "line 1: \"soon\" is not a duration"),
-            ("set a 1\ndel \0lock", "line 2: keys that begin with a zero byte are reserved"),
-            ("if-absent '\0lock'\nset a 1", "line 1: keys that begin with a zero byte"),
+            ("set a 1\ndel \0lock", "line 2: the text is not UTF-8"),
+            ("if-absent '\0lock'\nset a 1", "line 1: the text is not UTF-8"),
             ("del-prefix", "line 1: the command has the form del-prefix PREFIX"),
-            ("del-prefix \0", "line 1: keys that begin with a zero byte"),
+            ("del-prefix \0", "line 1: the text is not UTF-8"),
             (&format!("#{}\n", " ".repeat(60_000)).repeat(1200), "line 1118: the transaction is"),
             ("\n# nothing\n", "standard input has no lines"),
         ] {

@@ -19,7 +19,7 @@ use super::order::{Order, parse_line};
 use super::{Counts, Pace, SharedFaults};
 use crate::os::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use crate::os::{self, Steps, UdpSocket};
-use crate::system::lines::{Line, read_line};
+use crate::system::lines::{Line, Lines};
 
 /// The event loop's end of the channel, which applies pending orders.
 pub struct Control {
@@ -163,9 +163,9 @@ impl Orders {
     /// # Errors
     /// If reading fails.
     pub fn read(self, wake: impl Fn()) -> io::Result<()> {
-        let mut input = os::stdin().lock();
+        let mut input = Lines::new(os::stdin().lock());
         let result = loop {
-            match read_line(&mut input) {
+            match input.read() {
                 Ok(Line::End) => break Ok(()),
                 Ok(line) => {
                     if self.lines.send(line).is_err() {

@@ -100,9 +100,7 @@ impl Prompt {
     fn serve_terminal(&self, leader: NodeId, verdict: &mut Verdict) -> io::Result<()> {
         // Announce this only now, because browsers' lines are refused until the prompt exists.
         print(&format_args!("ready: node {leader} leads; help lists the commands"))?;
-        // Opening a pipe may block, so release the lock first to keep serving browsers.
-        let ids = lock(&self.interpreter.cluster).ids();
-        let mut source = Source::open(&ids)?;
+        let mut source = Source::open(&lock(&self.interpreter.cluster).ids())?;
         loop {
             let (request, line) = match source.next()? {
                 Line::Text(line) => (Request::parse(&line).map_err(|why| why.to_string()), line),

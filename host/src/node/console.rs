@@ -109,15 +109,15 @@ const FORMS: &str = "use add N, sub N, mul N or get";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::system::lines::read_line;
+    use crate::system::lines::Lines;
     use crate::text::commands::parse_init;
 
     fn session(input: &str, answers: Vec<Outcome>) -> String {
         let init = parse_init("-5").unwrap();
         let roster = Roster::of_ports(8001, &[8002, 8003]);
         let mut answers = answers.into_iter();
-        let (mut input, mut output) = (input.as_bytes(), Vec::new());
-        let next = || read_line(&mut input);
+        let (mut input, mut output) = (Lines::new(input.as_bytes()), Vec::new());
+        let next = || input.read();
         serve(&roster, &init, next, &mut output, |_| answers.next()).unwrap();
         String::from_utf8(output).unwrap()
     }

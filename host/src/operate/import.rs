@@ -20,6 +20,7 @@ use crate::operate::restore::LARGE_VALUES;
 use crate::settings::sizes::{STORE_BYTES, STORE_KEYS, parse_size, store_capacity};
 use crate::settings::{config_file, memory};
 use crate::setup::invitation::Hidden;
+use crate::system::lines::first_line;
 use crate::text::print::{complain, failed};
 use crate::text::progress::Meter;
 
@@ -146,11 +147,11 @@ fn read_password(user: &str) -> io::Result<String> {
     if hidden.is_some() {
         write!(io::stderr(), "Password of {user}: ")?;
     }
-    let line = io::stdin().lines().next();
+    let line = first_line(io::stdin().lock());
     if hidden.is_some() {
         writeln!(io::stderr())?;
     }
-    line.unwrap_or_else(|| Err(io::Error::other("standard input is empty")))
+    line?.ok_or_else(|| io::Error::other("standard input is empty"))
 }
 
 fn explain(error: CopyError) -> String {

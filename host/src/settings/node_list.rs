@@ -1,16 +1,14 @@
 //! The cluster file: one `node0: host:port` per line.
 //!
-//! The parser tolerates byte-order marks, UTF-16, quotes, capitals, and `=` for the first colon.
+//! The parser tolerates quotes, capitals, and `=` for the first colon.
 
-use std::fmt;
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
 use coracle::NodeId;
 use coracle_server::address::normalize;
 
-use crate::system::lines::decode;
+use crate::system::files;
 
 /// The listed nodes, in file order.
 #[derive(Debug, PartialEq, Eq)]
@@ -22,14 +20,7 @@ impl Config {
     /// # Errors
     /// Names the file and the invalid line.
     pub fn read(path: &Path) -> io::Result<Self> {
-        let fail = |why: &dyn fmt::Display| io::Error::other(format!("{}: {why}", path.display()));
-        let mut text = Vec::with_capacity(4096);
-        let mut file = File::open(path).map_err(|error| fail(&error))?;
-        file.by_ref().take(MAX_BYTES + 1).read_to_end(&mut text).map_err(|error| fail(&error))?;
-        if text.len() as u64 > MAX_BYTES {
-            return Err(fail(&format_args!("it has more than {MAX_BYTES} bytes")));
-        }
-        Self::parse(&decode(&text)).map_err(|error| {
+        Self::parse(&files::read(path)?).map_err(|error| {
             let Wrong { line, why } = error;
             io::Error::other(format!("{}:{line}: {why}", path.display()))
         })
@@ -133,9 +124,6 @@ fn checked_address(address: &str) -> Result<String, String> {
     if address.is_empty() {
         return Err(format!("{FORM}; the address is missing"));
     }
-    if address.contains(char::REPLACEMENT_CHARACTER) {
-        return Err(format!("{FORM}; {address:?} is not UTF-8"));
-    }
     if address.contains(char::is_whitespace) {
         return Err(format!("{FORM}; {address:?} is not an address"));
     }
@@ -166,8 +154,6 @@ const NODE: &str = "node";
 const WIDE_COLON: char = '\u{ff1a}';
 /// Straight quotes, and the curly ones that word processors substitute.
 const QUOTES: [char; 6] = ['"', '\'', '\u{201c}', '\u{201d}', '\u{2018}', '\u{2019}'];
-/// Far more than any list of nodes needs.
-const MAX_BYTES: u64 = 64 * 1024;
 
 #[cfg(test)]
 mod tests {
@@ -234,6 +220,9 @@ mod tests {
             std::fs::write(file.path(), bytes).unwrap();
             assert_eq!(Config::read(file.path()).unwrap(), Config(nodes.clone()));
         }
+        std::fs::write(file.path(), b"node0: a:1\nnode1: caf\xe9:2\n").unwrap();
+        let error = Config::read(file.path()).unwrap_err().to_string();
+        assert!(error.contains(": line 2: the text is not UTF-8"), "{error}");
     }
 
     #[test]
@@ -248,10 +237,6 @@ mod tests {
             ("m\u{fc}de1: localhost:1", FORM),
             ("node1:", "a line has the form node0: host:port; the address is missing"),
             ("node1: 9000", FORM),
-            (
-                "node1: caf\u{fffd}:1",
-                "a line has the form node0: host:port; \"caf\u{fffd}:1\" is not",
-            ),
             ("node1: http://localhost:1", FORM),
             ("node1: local host:1", FORM),
             ("node1: localhost:0", "\"0\" is not a port"),

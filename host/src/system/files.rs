@@ -5,9 +5,9 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
 use coracle_disk::sync_directory;
+use coracle_server::unicode;
 use tempfile::NamedTempFile;
 
-use crate::system::lines::decode;
 use crate::system::platform;
 
 /// A user and a group.
@@ -24,25 +24,37 @@ impl Owner {
     }
 }
 
-/// Reads a text file of at most 64 KiB, in UTF-8 or UTF-16, without its byte-order mark.
+/// Reads a text file of at most 64 KiB.
 ///
 /// # Errors
 /// They name the file, and keep their kind.
 pub fn read(path: &Path) -> io::Result<String> {
-    File::open(path).and_then(read_from).map_err(named(path))
+    read_at_most(path, MAX_BYTES)
+}
+
+/// Like [`read`], with another limit.
+///
+/// # Errors
+/// As for [`read`].
+pub fn read_at_most(path: &Path, max_bytes: u64) -> io::Result<String> {
+    File::open(path).and_then(|file| read_text(file, max_bytes)).map_err(named(path))
 }
 
 /// Like [`read`], for any input.
 ///
 /// # Errors
-/// If it fails or is too long.
+/// If it fails, is too long, or is not text.
 pub fn read_from(input: impl Read) -> io::Result<String> {
+    read_text(input, MAX_BYTES)
+}
+
+fn read_text(input: impl Read, max_bytes: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
-    input.take(MAX_BYTES + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > MAX_BYTES {
-        return Err(io::Error::other(format!("it has more than {MAX_BYTES} bytes")));
+    input.take(max_bytes + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > max_bytes {
+        return Err(io::Error::other(format!("it has more than {max_bytes} bytes")));
     }
-    Ok(decode(&bytes))
+    unicode::decode(&bytes)
 }
 
 /// Replaces a file atomically and durably, creating its directory if necessary. Returns `false`,

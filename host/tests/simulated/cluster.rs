@@ -36,8 +36,8 @@ fn quotes_mean_the_same_at_the_prompt_and_in_a_shell() {
 #[test]
 fn a_script_may_be_saved_in_utf_16() {
     let (mut cluster, _) = cluster(&["-n", "1"]);
-    let script = "add 5\r\n\r\nget\r\n";
-    cluster.send(&script.chars().flat_map(|letter| [letter, '\0']).collect::<String>());
+    let script = "\u{feff}add 5\r\n\r\nget\r\n".encode_utf16();
+    cluster.send_bytes(&script.flat_map(u16::to_le_bytes).collect::<Vec<_>>());
     cluster.end_input();
     assert!(cluster.status().success());
     let output = cluster.rest();

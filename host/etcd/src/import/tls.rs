@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fmt, io};
 
+use coracle_http::{read_chain, read_key};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
 use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
-use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{
@@ -136,8 +136,7 @@ fn identity(
     key: &Path,
     provider: &CryptoProvider,
 ) -> Result<SingleCertAndKey, String> {
-    let secret = PrivateKeyDer::from_pem_file(key);
-    let secret = secret.map_err(|error| unreadable(key, error, "unencrypted private key"))?;
+    let secret = read_key(key).map_err(|error| named(key, error))?;
     let signer = provider.key_provider.load_private_key(secret).map_err(|it| named(key, it))?;
     let identity = CertifiedKey::new(certificates(chain)?, signer);
     // The rest is for etcd to judge: unlike rustls, it accepts certificates of X.509 version 1.
@@ -149,17 +148,7 @@ fn identity(
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
-    let all = all.and_then(|it| if it.is_empty() { Err(pem::Error::NoItemsFound) } else { Ok(it) });
-    all.map_err(|error| unreadable(path, error, "certificate"))
-}
-
-fn unreadable(path: &Path, error: pem::Error, wanted: &str) -> String {
-    match error {
-        pem::Error::NoItemsFound => named(path, format_args!("it has no {wanted} in PEM format")),
-        pem::Error::Io(error) => named(path, error),
-        error => named(path, error),
-    }
+    read_chain(path).map_err(|error| named(path, error))
 }
 
 fn named(path: &Path, why: impl fmt::Display) -> String {

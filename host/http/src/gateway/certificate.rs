@@ -222,7 +222,11 @@ fn read_authorities(path: &Path) -> io::Result<Authorities> {
     Authorities::new(path, &read_chain(path)?, &Arc::new(provider()))
 }
 
-fn read_chain(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
+/// Reads certificates in PEM, or one in DER.
+///
+/// # Errors
+/// If the file is unreadable, or has none. They do not name the file.
+pub fn read_chain(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
     let bytes = read_bounded(path)?;
     if is_der(&bytes) {
         return Ok(vec![bytes.into()]);
@@ -237,7 +241,11 @@ fn read_chain(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
     Ok(certificates)
 }
 
-fn read_key(path: &Path) -> io::Result<PrivateKeyDer<'static>> {
+/// Reads a private key in PEM or DER.
+///
+/// # Errors
+/// If the file is unreadable, or has none without a passphrase. They do not name the file.
+pub fn read_key(path: &Path) -> io::Result<PrivateKeyDer<'static>> {
     let bytes = read_bounded(path)?;
     if is_der(&bytes) {
         return PrivateKeyDer::try_from(bytes).map_err(|why| invalid(why.to_owned()));

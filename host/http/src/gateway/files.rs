@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use coracle_server::{FileWatch, Staleness};
+use coracle_server::{FileWatch, Staleness, unicode};
 use log::{info, warn};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -94,15 +94,12 @@ pub fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The text of a file, without byte-order marks. Joined files may have several.
+/// The text of a file. One that was joined from several may have a byte-order mark for each.
 ///
 /// # Errors
-/// If it is in UTF-16.
+/// If it is not text.
 pub fn text(bytes: &[u8]) -> io::Result<String> {
-    if matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=255, 0, 1..=255, 0, ..]) {
-        return Err(Error::new(ErrorKind::InvalidData, "it is in UTF-16: save it as UTF-8"));
-    }
-    Ok(String::from_utf8_lossy(bytes).replace('\u{feff}', ""))
+    Ok(unicode::decode(bytes)?.replace('\u{feff}', ""))
 }
 
 /// Checks that other users cannot write a file with secrets, nor read it unless that is allowed.

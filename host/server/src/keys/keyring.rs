@@ -13,6 +13,7 @@ use log::{info, warn};
 use zeroize::Zeroizing;
 
 use crate::keys::reload::FileWatch;
+use crate::text::unicode;
 
 /// Keys that encrypt and authenticate datagrams. The first one seals, and all of them open.
 ///
@@ -202,13 +203,10 @@ fn check_is_private(_: &Path, _: bool) -> io::Result<()> {
 
 /// Parses a key file, skipping blank lines and comments.
 fn parse(bytes: &[u8]) -> Result<Secrets, String> {
-    if bytes.contains(&0) {
-        return Err("it is not UTF-8 text; save it in that encoding".to_owned());
-    }
-    let text = std::str::from_utf8(bytes).map_err(|_| "it is not UTF-8 text".to_owned())?;
+    let text = Zeroizing::new(unicode::decode(bytes).map_err(|error| error.to_string())?);
     // Growing would leave copies behind.
     let mut keys = Zeroizing::new(Vec::with_capacity(text.lines().count()));
-    for (line, number) in text.trim_start_matches('\u{feff}').lines().zip(1..) {
+    for (line, number) in text.lines().zip(1..) {
         let line = line.split_once('#').map_or(line, |(key, _)| key).trim();
         if !line.is_empty() {
             // The line itself is a secret.
@@ -281,7 +279,7 @@ mod tests {
             (format!("plain {digits}"), FORM),
             (format!("\nmember {}", &digits[1..]), "64 hexadecimal digits"),
             (format!("member {}é", &digits[2..]), "64 hexadecimal digits"),
-            ("m\0e\0m\0".to_owned(), "it is not UTF-8 text"),
+            ("m\0e\0m\0".to_owned(), unicode::NOT_TEXT),
         ] {
             let error = parse(text.as_bytes()).unwrap_err();
             assert!(error.contains(why) && !error.contains("0f0f"), "{text:?}: {error}");

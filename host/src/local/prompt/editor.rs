@@ -16,24 +16,24 @@ use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use super::request::{FORMS, LEADER};
 use crate::faults::Pace;
 use crate::os::{self, IsTerminal};
-use crate::system::lines::{Line, in_utf8, read_line};
+use crate::system::lines::{Line, Lines};
 
 /// A source of lines.
 pub enum Source {
     /// A terminal with line editing.
     Terminal(Box<Editor<LineHelper, MemHistory>>),
     /// Any other input.
-    Pipe(Box<dyn BufRead>),
+    Pipe(Lines<Box<dyn BufRead>>),
 }
 
 impl Source {
     /// Opens standard input, with these node ids for completion.
     ///
     /// # Errors
-    /// If the terminal cannot be set up, or the pipe cannot be read.
+    /// If the terminal cannot be set up.
     pub fn open(nodes: &[NodeId]) -> io::Result<Self> {
         if !(os::stdin().is_terminal() && os::stdout().is_terminal()) {
-            return in_utf8(os::stdin().lock()).map(Self::Pipe);
+            return Ok(Self::Pipe(Lines::new(Box::new(os::stdin().lock()))));
         }
         let config = Config::builder().completion_type(CompletionType::List).build();
         let editor = Editor::with_history(config, MemHistory::new());
@@ -57,7 +57,7 @@ impl Source {
     /// If reading fails.
     pub fn next(&mut self) -> io::Result<Line> {
         match self {
-            Self::Pipe(input) => read_line(input),
+            Self::Pipe(input) => input.read(),
             Self::Terminal(editor) => match editor.readline("coracle> ") {
                 Ok(line) => {
                     if let Err(error) = editor.add_history_entry(&line) {

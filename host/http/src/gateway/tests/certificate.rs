@@ -143,9 +143,11 @@ fn files_of_other_systems_are_understood_and_wrong_ones_named() {
     fs::write(chain, format!("\u{feff}{good_chain}\u{feff}{}", made().0)).unwrap();
     fs::write(key, format!("\u{feff}{good_key}")).unwrap();
     assert!(open(&files.certificate, &[]).is_ok(), "it may have byte-order marks");
-    fs::write(chain, good_chain.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
-        .unwrap();
-    files.fail("cert.pem: it is in UTF-16");
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+    fs::write(chain, utf16(&format!("\u{feff}{good_chain}"))).unwrap();
+    assert!(open(&files.certificate, &[]).is_ok(), "it may be in UTF-16");
+    fs::write(chain, utf16(&good_chain)).unwrap();
+    files.fail("cert.pem: line 1: the text is not UTF-8");
     fs::write(chain, &der).unwrap();
     assert!(open(&files.certificate, &[]).is_ok(), "it may be in DER");
     fs::write(chain, &der[..99]).unwrap();
@@ -159,8 +161,7 @@ fn files_of_other_systems_are_understood_and_wrong_ones_named() {
     files.fail("key.pem: it contains no private key");
     fs::write(key, good_key.replace(" PRIVATE", " ENCRYPTED PRIVATE")).unwrap();
     files.fail("key.pem: it needs a passphrase");
-    for (bytes, refusal) in
-        [(1 << 20, "it contains no private key"), ((1 << 20) + 1, "limit of 1 MiB")]
+    for (bytes, refusal) in [(1 << 20, "the text is not UTF-8"), ((1 << 20) + 1, "limit of 1 MiB")]
     {
         fs::File::create(key).unwrap().set_len(bytes).unwrap();
         files.fail(refusal);

@@ -1,27 +1,18 @@
 //! Reads node names from chistributed's configuration file.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 
 use coracle_server::limits::MAX_NODES;
 
-use crate::system::lines::decode;
+use crate::system::files;
 
-/// The lines of a text file, in any supported encoding.
+/// The lines of a text file.
 ///
 /// # Errors
 /// If it is unreadable or implausibly large.
 pub fn lines(path: &Path) -> Result<Vec<String>, String> {
-    let fail = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
-    let mut bytes = Vec::new();
-    let file = File::open(path).map_err(|error| fail(&error))?;
-    file.take(MAX_BYTES + 1).read_to_end(&mut bytes).map_err(|error| fail(&error))?;
-    if bytes.len() as u64 > MAX_BYTES {
-        return Err(fail(&format_args!("it has more than {MAX_BYTES} bytes")));
-    }
-    let text = decode(&bytes).replace("\r\n", "\n");
-    Ok(text.split(['\n', '\r']).map(str::to_owned).collect())
+    let text = files::read_at_most(path, MAX_BYTES).map_err(|error| error.to_string())?;
+    Ok(text.replace("\r\n", "\n").split(['\n', '\r']).map(str::to_owned).collect())
 }
 
 /// The names in the file, with numbered ones in numeric order.

@@ -10,14 +10,14 @@ use rustyline::{Config, Editor};
 use super::names;
 use super::state::{State, Step};
 use crate::os::{self, IsTerminal};
-use crate::system::lines::{self, in_utf8, read_line};
+use crate::system::lines::{self, Lines};
 
 /// The lines of a script.
 pub enum Source {
     /// A file's prefix for error messages, and its lines.
     File(String, std::iter::Enumerate<std::vec::IntoIter<String>>),
     /// A stream, and the number of lines read so far.
-    Pipe(Box<dyn BufRead>, usize),
+    Pipe(Lines<Box<dyn BufRead>>, usize),
     /// Interactive input.
     Terminal(Box<Editor<(), MemHistory>>),
 }
@@ -36,7 +36,6 @@ impl Source {
     /// # Errors
     /// Lists every invalid line of a file, including bad names and partitions.
     pub fn open(script: &Path, state: &State) -> Result<Self, String> {
-        let fail = |error: &dyn std::fmt::Display| format!("standard input: {error}");
         if script != Path::new("-") {
             let lines = names::lines(script)?;
             let name = format!("{}:", script.display());
@@ -44,11 +43,12 @@ impl Source {
             return Ok(Self::File(name, lines.into_iter().enumerate()));
         }
         if !(os::stdin().is_terminal() && os::stdout().is_terminal()) {
-            let input = in_utf8(os::stdin().lock()).map_err(|error| fail(&error))?;
-            return Ok(Self::Pipe(input, 0));
+            return Ok(Self::Pipe(Lines::new(Box::new(os::stdin().lock())), 0));
         }
         let editor = Editor::with_history(Config::default(), MemHistory::new());
-        editor.map(|editor| Self::Terminal(Box::new(editor))).map_err(|error| fail(&error))
+        editor
+            .map(|editor| Self::Terminal(Box::new(editor)))
+            .map_err(|error| format!("standard input: {error}"))
     }
 
     /// The next line, or `None` at the end.
@@ -63,7 +63,7 @@ impl Source {
             })),
             Self::Pipe(input, count) => {
                 *count += 1;
-                let text = match read_line(input)? {
+                let text = match input.read()? {
                     lines::Line::Text(text) => Ok(text),
                     lines::Line::Unreadable(why) => Err(why.to_owned()),
                     lines::Line::End => return Ok(None),
