@@ -11,10 +11,11 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use coracle::Key;
+use data_encoding::HEXLOWER;
 
 use crate::settings::config_file::{self, ConfigFile};
 use crate::settings::key;
-use crate::text::print::{complain, failed, give, give_done, hex};
+use crate::text::print::{complain, failed, give, give_done};
 use port::Port;
 use setup::SetupArguments;
 
@@ -154,7 +155,7 @@ fn keys_line() -> Result<Option<String>, String> {
     for key in keyring.keys() {
         match key {
             Key::Plain => line += " plain",
-            Key::Member(secret) => line += &format!(" member {}", hex(&secret)),
+            Key::Member(secret) => line += &format!(" member {}", HEXLOWER.encode(&secret)),
             _ => return Err("a board needs the nodes' key file, with the member key".to_owned()),
         }
     }

@@ -3,9 +3,8 @@
 //! Bytes are base64, and 64-bit numbers are strings. Fields with default values are omitted: Patroni
 //! would take `"TTL":"0"` for a live lease.
 
-use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use base64::{Engine as _, alphabet};
 use bytes::Bytes;
+use data_encoding::{BASE64, BASE64_NOPAD, BASE64URL_NOPAD};
 use futures_util::stream::{self, StreamExt as _};
 use http_body_util::BodyExt as _;
 use hyper::StatusCode;
@@ -108,7 +107,11 @@ impl Json for String {
 
 impl Json for Bytes {
     fn read(value: &Value, _: Names) -> Result<Self, String> {
-        let decode = |text| STANDARD.decode(text).or_else(|_| URL_SAFE.decode(text)).ok();
+        // Protobuf's JSON allows both alphabets, with or without padding.
+        let decode = |text: &str| {
+            let digits = text.trim_end_matches('=').as_bytes();
+            BASE64_NOPAD.decode(digits).or_else(|_| BASE64URL_NOPAD.decode(digits)).ok()
+        };
         value
             .as_str()
             .and_then(decode)
@@ -118,7 +121,7 @@ impl Json for Bytes {
 
     fn write(&self, out: &mut String, _: Names) {
         out.push('"');
-        STANDARD.encode_string(self, out);
+        BASE64.encode_append(self, out);
         out.push('"');
     }
 }
@@ -222,7 +225,18 @@ const fn status(code: Code) -> StatusCode {
     }
 }
 
-const LENIENT: GeneralPurposeConfig =
-    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
-const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, LENIENT);
-const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, LENIENT);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_may_be_in_either_alphabet_and_need_no_padding() {
+        let read = |text: &str| <Bytes as Json>::read(&text.into(), &[]);
+        for text in ["+/8=", "+/8", "-_8=", "-_8"] {
+            assert_eq!(read(text), Ok(Bytes::from_static(b"\xfb\xff")), "{text}");
+        }
+        for text in ["+_8=", "a", "YQ==YQ==", "a b"] {
+            assert!(read(text).is_err(), "{text}");
+        }
+    }
+}

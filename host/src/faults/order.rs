@@ -27,9 +27,9 @@ use std::net::SocketAddr;
 use std::str::FromStr;
 use std::time::Duration;
 
-use base64::prelude::{BASE64_STANDARD, Engine};
 use coracle::NodeId;
 use coracle_server::{Way, duration};
+use data_encoding::BASE64;
 
 use super::Pace;
 
@@ -158,7 +158,7 @@ impl FromStr for Order {
                 return Pace::named(name).map(Self::Pace).ok_or(OrderError::Unknown);
             }
             ["propose", command] if way.is_none() => {
-                let command = BASE64_STANDARD.decode(command);
+                let command = BASE64.decode(command.as_bytes());
                 return command.map(Self::Propose).map_err(|_| OrderError::Unknown);
             }
             ["meet", peer] if way.is_none() => return parse_peer(peer),
@@ -186,7 +186,7 @@ impl fmt::Display for Order {
             Self::Report(false) => return f.write_str("report off"),
             Self::Pace(pace) => return write!(f, "pace {pace}"),
             Self::Propose(command) => {
-                return write!(f, "propose {}", BASE64_STANDARD.encode(command));
+                return write!(f, "propose {}", BASE64.encode(command));
             }
             Self::Meet(id, address) => return write!(f, "meet {id}={address}"),
             Self::Set { fault, targets, way } => (fault, targets, way),

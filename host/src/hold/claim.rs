@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use coracle_store::lock::LONGEST_HOLD;
 use nix::fcntl::OFlag;
+use percent_encoding::percent_decode_str;
 use rustix::process::geteuid;
 
 /// A record that a lock is held until some time.
@@ -115,7 +116,8 @@ impl Claim {
         let [_, machine, written, until, token, name] = lines[..] else { return None };
         let time = |text: &str| text.parse().ok().map(Duration::from_nanos);
         let (written, until) = (time(written)?, time(until)?);
-        let claim = Self { name: unescaped(name)?, token: token.parse().ok()?, written, until };
+        let name = percent_decode_str(name).decode_utf8().ok()?.into_owned();
+        let claim = Self { name, token: token.parse().ok()?, written, until };
         (claim.text(machine) == text).then_some((claim, machine))
     }
 }
@@ -205,7 +207,8 @@ fn file_name(name: &str) -> String {
     format!("{}%{:08x}", &whole[..MAX_FILE_NAME], crc32fast::hash(name.as_bytes()))
 }
 
-/// Percent-encodes all but letters, digits and a few punctuation marks.
+/// Percent-encodes all but letters, digits and a few punctuation marks. Other processes look for
+/// these names in lower case, which the library cannot write.
 fn escaped(name: &str) -> String {
     let mut escaped = String::with_capacity(name.len());
     for (place, byte) in name.bytes().enumerate() {
@@ -216,16 +219,6 @@ fn escaped(name: &str) -> String {
         }
     }
     escaped
-}
-
-fn unescaped(escaped: &str) -> Option<String> {
-    let mut parts = escaped.split('%');
-    let mut name = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        name.push(u8::from_str_radix(part.get(..2)?, 16).ok()?);
-        name.extend(&part.as_bytes()[2..]);
-    }
-    String::from_utf8(name).ok()
 }
 
 /// Root's directory, which all users can read.

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 
 use coracle::{Key, Server};
 use coracle_server::{Keyring, Session};
+use data_encoding::HEXLOWER;
 
 use crate::os::sync::OnceLock;
 use crate::os::{self, env};
 use crate::system::platform;
-use crate::text::print::hex;
 
 /// Loads this process's keys from `file`, or from the file named in the environment.
 ///
@@ -148,7 +148,7 @@ pub fn session(servers: &[Server<SocketAddr>]) -> io::Result<Session> {
 /// Formats a key as a line of a key file.
 pub fn line(key: &Key) -> String {
     let (kind, secret) = parts(key);
-    secret.map_or_else(|| kind.to_owned(), |secret| format!("{kind} {}", hex(&secret)))
+    secret.map_or_else(|| kind.to_owned(), |secret| format!("{kind} {}", HEXLOWER.encode(&secret)))
 }
 
 /// Draws a member key.

@@ -6,8 +6,6 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use clap::{ArgGroup, Args};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -144,9 +142,8 @@ fn own_end(pem: &str, key: &KeyPair) -> Option<Duration> {
     is_own.then(|| fields.validity().not_after.to_unix_duration())
 }
 
-fn parse(pem: &str) -> Option<x509_cert::Certificate> {
-    let body: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
-    x509_cert::Certificate::from_der(&STANDARD.decode(body).ok()?).ok()
+fn parse(text: &str) -> Option<x509_cert::Certificate> {
+    x509_cert::Certificate::from_der(pem::parse(text).ok()?.contents()).ok()
 }
 
 fn parameters(

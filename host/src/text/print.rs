@@ -25,11 +25,6 @@ pub fn clear_screen() -> io::Result<()> {
     os::stdout().write_all(b"\x1b[2J\x1b[H")
 }
 
-/// Formats bytes as hexadecimal digits.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Prints a line to standard error, after any queued log lines. It is lost if that is closed.
 pub fn complain(why: impl fmt::Display) {
     logging::say(format!("{why}\n"));

@@ -4,8 +4,7 @@
 #[path = "../../../host/src/setup/invitation/word.rs"]
 mod subject;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use data_encoding::BASE64URL_NOPAD;
 
 use crate::input::Input;
 use subject::{Invitation, SHARED};
@@ -19,7 +18,7 @@ pub fn run(bytes: &[u8]) {
     let mut input = Input(bytes);
     let width = usize::from(input.byte()) + 1;
     let checked = [input.0, &crc32fast::hash(input.0).to_le_bytes()].concat();
-    let forged = format!("coracle1-{}", URL_SAFE_NO_PAD.encode(checked));
+    let forged = format!("coracle1-{}", BASE64URL_NOPAD.encode(&checked));
     for text in [&*String::from_utf8_lossy(input.0), &forged] {
         let Ok(invitation) = Invitation::decode(text) else { continue };
         assert!(!invitation.servers.is_empty());

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::thread;
 
-use base64::prelude::{BASE64_STANDARD, Engine};
+use data_encoding::BASE64;
 
 #[test]
 fn every_input_of_every_corpus_is_well() {
@@ -20,7 +20,7 @@ fn replay_all() {
         for (number, line) in (1..).zip(corpus.lines()) {
             println!("corpus/{name}.txt:{number}");
             let input = line.split_once(" # ").map_or(line, |(input, _comment)| input);
-            run(&BASE64_STANDARD.decode(input).expect("an input is in base64"));
+            run(&BASE64.decode(input.as_bytes()).expect("an input is in base64"));
         }
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::http::{HeaderMap, Uri, header};
 use coracle_server::duration;
 use coracle_store::{LeaseId, Life, Version};
+use percent_encoding::percent_decode_str;
 
 use crate::reply::Problem;
 
@@ -128,17 +129,12 @@ pub fn version(text: &[u8]) -> Option<Version> {
 
 /// Decodes percent-encoding.
 pub fn decode(text: &str) -> Result<Vec<u8>, Problem> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let digits = part.as_bytes().get(..2).filter(|two| two.iter().all(u8::is_ascii_hexdigit));
-        let digits = digits.and_then(|two| str::from_utf8(two).ok());
-        let byte = digits.and_then(|two| u8::from_str_radix(two, 16).ok());
-        let wrong = || {
-            Problem::bad("% must be followed by two hexadecimal digits; write %25 for a literal %")
-        };
-        bytes.push(byte.ok_or_else(wrong)?);
-        bytes.extend(&part.as_bytes()[2..]);
+    let bytes: Vec<u8> = percent_decode_str(text).collect();
+    // The library leaves a malformed escape as it is, and shortens each other one by two bytes.
+    if bytes.len() + 2 * text.matches('%').count() != text.len() {
+        return Err(Problem::bad(
+            "% must be followed by two hexadecimal digits; write %25 for a literal %",
+        ));
     }
     Ok(bytes)
 }

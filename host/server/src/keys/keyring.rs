@@ -9,6 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use coracle::Key;
+use data_encoding::HEXLOWER_PERMISSIVE;
 use log::{info, warn};
 use zeroize::Zeroizing;
 
@@ -240,11 +241,7 @@ fn decode(digits: &str) -> Option<[u8; 32]> {
     if digits.len() != 2 * secret.len() {
         return None;
     }
-    for (byte, pair) in secret.iter_mut().zip(digits.as_bytes().chunks(2)) {
-        let digit = |byte: &u8| char::from(*byte).to_digit(16);
-        let [high, low] = pair else { return None };
-        *byte = u8::try_from(16 * digit(high)? + digit(low)?).ok()?;
-    }
+    HEXLOWER_PERMISSIVE.decode_mut(digits.as_bytes(), &mut secret).ok()?;
     Some(secret)
 }
 

@@ -1,12 +1,13 @@
 //! Tokens: tickets as text that a person can pass to another process.
 
 use coracle::Ticket;
+use data_encoding::HEXLOWER_PERMISSIVE;
 
 /// Encodes a ticket in hexadecimal. A checksum keeps a copying mistake from producing another
 /// command.
 pub fn encode(ticket: &[u8]) -> String {
     let sum = crc32fast::hash(ticket).to_le_bytes();
-    ticket.iter().chain(&sum).map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER_PERMISSIVE.encode(&[ticket, &sum].concat())
 }
 
 /// Decodes a token into the bytes of its ticket.
@@ -15,13 +16,7 @@ pub fn encode(ticket: &[u8]) -> String {
 /// If the token is incomplete or damaged.
 pub fn decode(token: &str) -> Result<Vec<u8>, String> {
     let none = || "this is not a whole token: copy all of it".to_owned();
-    let digits = token.trim().as_bytes();
-    let (pairs, []) = digits.as_chunks() else { return Err(none()) };
-    let byte = |pair: &[u8; 2]| {
-        let digit = |at: usize| pair.get(at).and_then(|digit| char::from(*digit).to_digit(16));
-        u8::try_from(digit(0)? * 16 + digit(1)?).ok()
-    };
-    let bytes: Vec<u8> = pairs.iter().map(byte).collect::<Option<_>>().ok_or_else(none)?;
+    let bytes = HEXLOWER_PERMISSIVE.decode(token.trim().as_bytes()).map_err(|_| none())?;
     let (ticket, sum) = bytes.split_last_chunk::<4>().ok_or_else(none)?;
     let is_whole = crc32fast::hash(ticket) == u32::from_le_bytes(*sum);
     if !is_whole || Ticket::decode(ticket).is_none() {

@@ -4,12 +4,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::mpsc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use coracle::Ticks;
 use coracle_server::address::loopback;
 use coracle_server::limits::MAX_NODES;
 use coracle_server::{Filter, Roster, Way};
+use data_encoding::BASE64;
 use serde_json::{Value, json};
 use tokio::sync::mpsc::Sender;
 
@@ -138,7 +137,7 @@ impl Arrivals {
     pub fn put(&self, source: &str, data: &str) -> bool {
         let place = self.names.iter().position(|name| name == source);
         let port = place.and_then(|place| u16::try_from(place + 1).ok());
-        let (Some(port), Ok(datagram)) = (port, BASE64.decode(data)) else {
+        let (Some(port), Ok(datagram)) = (port, BASE64.decode(data.as_bytes())) else {
             log::warn!("ignored an invalid datagram from {source:?}");
             return false;
         };

@@ -3,9 +3,8 @@
 use std::io;
 use std::net::SocketAddr;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use coracle::Epoch;
+use data_encoding::BASE64URL_NOPAD;
 use serde::{Deserialize, Serialize};
 
 /// What a machine needs to join. It is as secret as the key, so it has no `Debug`.
@@ -25,7 +24,7 @@ impl Invitation {
         let mut bytes = postcard::to_vec(self).map_err(io::Error::other)?;
         bytes.extend(self.ancestors.iter().flat_map(|epoch| epoch.0.to_le_bytes()));
         bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
-        Ok(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes)))
+        Ok(format!("{PREFIX}{}", BASE64URL_NOPAD.encode(&bytes)))
     }
 
     /// Finds an invitation in pasted text, even if it is quoted or wrapped. Errors never repeat the
@@ -48,7 +47,7 @@ impl Invitation {
     }
 
     fn from_digits(digits: &str) -> Option<Self> {
-        let bytes = URL_SAFE_NO_PAD.decode(digits).ok()?;
+        let bytes = BASE64URL_NOPAD.decode(digits.as_bytes()).ok()?;
         let (bytes, checksum) = bytes.split_last_chunk()?;
         let (mut invitation, rest): (Self, _) = postcard::take_from_bytes(bytes).ok()?;
         invitation.ancestors =
@@ -106,7 +105,7 @@ mod tests {
         let invitation = Invitation { ancestors: vec![Epoch(5), Epoch(u64::MAX)], ..sample() };
         let text = invitation.encode().unwrap();
         assert!(Invitation::decode(&text) == Ok(invitation));
-        let bytes = URL_SAFE_NO_PAD.decode(&text[PREFIX.len()..]).unwrap();
+        let bytes = BASE64URL_NOPAD.decode(&text.as_bytes()[PREFIX.len()..]).unwrap();
         assert!(postcard::from_bytes(&bytes[..bytes.len() - 4]) == Ok(sample()));
     }
 

@@ -8,6 +8,7 @@ use clap::Args;
 use coracle::{Key, KeyError, NodeId, Status};
 use coracle_server::Keyring;
 use coracle_server::address::{any_address, place};
+use data_encoding::HEXLOWER_PERMISSIVE;
 
 use super::{missing, successor};
 use crate::os::{self, Instant, IsTerminal, thread};
@@ -161,9 +162,7 @@ fn read() -> io::Result<Key> {
     }
     let secret = || {
         let digits = text.split('#').next()?.trim().trim_start_matches("member").trim_start();
-        let is_hex = digits.len() == 64 && digits.bytes().all(|it| it.is_ascii_hexdigit());
-        let byte = |place: usize| u8::from_str_radix(&digits[2 * place..][..2], 16).ok();
-        is_hex.then(|| (0..32).map(byte).collect::<Option<Vec<_>>>()?.try_into().ok())?
+        HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok()?.try_into().ok()
     };
     secret().map(Key::Member).ok_or_else(|| {
         Error::other("that is not a key: `coracle key add --new` prints `member` and 64 hex digits")

@@ -239,9 +239,8 @@ enum Kind {
 
 /// Whether a watch has received this value, whose length is a multiple of three, as it is or in base64.
 fn shows(received: &Mutex<Vec<u8>>, value: &str) -> bool {
-    use base64::Engine as _;
     let text = String::from_utf8_lossy(&received.lock().unwrap()).into_owned();
-    text.contains(value) || text.contains(&base64::engine::general_purpose::STANDARD.encode(value))
+    text.contains(value) || text.contains(&data_encoding::BASE64.encode(value.as_bytes()))
 }
 
 impl Web {
