@@ -89,5 +89,5 @@ fn a_cluster_whose_log_nobody_reads_answers_and_ends() {
     cluster.send("get");
     cluster.expect("5");
     cluster.send("quit");
-    assert_eq!(cluster.status().code(), Some(0));
+    assert_eq!(cluster.status().code(), Some(2), "its lines were invalid");
 }

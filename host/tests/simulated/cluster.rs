@@ -91,8 +91,9 @@ fn a_line_that_is_wrong_is_an_error_and_the_next_one_is_served() {
     answer(&mut cluster, &format!("set {key} {value}"), "committed: set kkk");
     answer(&mut cluster, &format!("get {key}"), &format!("{key} = {value}"));
     cluster.send("quit");
-    assert!(cluster.status().success());
+    assert_eq!(cluster.status().code(), Some(2));
     let errors = cluster.errors();
+    let errors = errors.strip_suffix("error: line 1 of the script is invalid\n").expect(&errors);
     assert_eq!(errors.lines().count(), count, "{errors}");
     let is_clear = |line: &str| {
         let is_error = line.starts_with("error: ") || line.starts_with("refused: ");

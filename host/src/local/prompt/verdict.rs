@@ -11,8 +11,7 @@ use crate::text::print::complain;
 #[derive(Default)]
 pub struct Verdict {
     lines: u64,
-    /// Whether the script has an `expect`, or the cluster has options for faults. Earlier versions
-    /// had neither, and their scripts may rely on status 0 after an invalid line.
+    /// Whether the script has an `expect`, or the cluster has options for faults.
     is_test: bool,
     failed_check: Option<u64>,
     /// A fault that was refused, or an answer that nobody read.
@@ -55,11 +54,11 @@ impl Verdict {
 
     /// Names the line that fails the script, if there is one.
     pub fn conclude(&self) -> ExitCode {
-        let of_test = |line: Option<u64>| line.filter(|_| self.is_test);
-        if let Some(line) = self.failed_check.into_iter().chain(of_test(self.failed_step)).min() {
+        let failed_step = self.failed_step.filter(|_| self.is_test);
+        if let Some(line) = self.failed_check.into_iter().chain(failed_step).min() {
             complain(format_args!("error: the script has failed at line {line}"));
             ExitCode::FAILURE
-        } else if let Some(line) = of_test(self.invalid) {
+        } else if let Some(line) = self.invalid {
             complain(format_args!("error: line {line} of the script is invalid"));
             ExitCode::from(INVALID)
         } else {

@@ -73,10 +73,12 @@ fn the_pause_of_an_election_does_not_count_as_no_leader() {
 }
 
 #[test]
-fn a_test_fails_for_an_invalid_line_or_a_refused_fault_and_another_script_does_not() {
+fn any_script_fails_for_an_invalid_line_and_a_test_also_for_a_refused_fault() {
     let code =
         |options: &[&str], script: &[&str]| play(&[&["-n", "1"], options].concat(), script).0;
-    assert_eq!(code(&[], &["loss 30", "kill 4", "check"]), 0);
+    assert_eq!(code(&[], &["kill 4", "check"]), 0);
+    assert_eq!(code(&[], &["loss 30", "check"]), 2);
+    assert_eq!(code(&[], &["expct 0"]), 2);
     assert_eq!(code(&[], &["loss 30", "expect 0"]), 2);
     assert_eq!(code(&[], &["expect a b"]), 2);
     assert_eq!(code(&["--seed", "1"], &["expct 0"]), 2);
