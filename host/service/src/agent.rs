@@ -16,7 +16,7 @@ use coracle_store::lock::{Held, LockStatus};
 
 use crate::cause::{AGENT_RESTARTED, FIRST_START, SHUT_DOWN, SILENT};
 use crate::summary::departure;
-use crate::{AllNotes, Deadlines, Definition, Grant, Health, Notes, Report, Resource, State, View};
+use crate::{Deadlines, Definition, Grant, Health, Report, Resource, State, View};
 use health::Monitor;
 use placement::Placement;
 use reset::Reset;
@@ -63,11 +63,8 @@ pub struct Agent {
     /// The end of the backoff.
     retry_at: Duration,
     report: Report,
-    notes: Notes,
-    /// Those of all machines in the store, if the caller reads them.
-    stored_notes: Option<AllNotes>,
     /// The last report that was sent, and when.
-    published: Option<(Report, Notes, Duration)>,
+    published: Option<(Report, Duration)>,
 }
 
 /// Something that has happened.
@@ -83,12 +80,17 @@ pub enum Event {
     Checked(Result<(), String>),
     /// Whether all started resources are still active.
     Inspected(Result<(), String>),
+    /// The resource with this index has failed, so a local restart begins there.
+    Fault(usize, String),
     /// The guard has ended, and taken the resources with it.
     Unguarded,
     /// The end of some processes cannot be confirmed, so the lock must be left to expire.
     Doubt,
     /// Whether this machine could run the service.
     Ready(Result<(), String>),
+    /// The [cluster's reason against a reset](crate::Overview::why_not_to_reset), if it has one.
+    /// Repeat that every few seconds while the service is stuck, or the machine is not reset.
+    Objection(Option<&'static str>),
     /// The agent is to hand over and exit.
     Terminate,
 }
@@ -164,8 +166,6 @@ impl Agent {
             failed_turns: 0,
             second_chance: None,
             retry_at: Duration::ZERO,
-            notes: Notes::default(),
-            stored_notes: None,
             published: None,
         };
         agent.stop(None, Duration::ZERO);
@@ -197,6 +197,11 @@ impl Agent {
                     monitor.on_inspection(outcome.err().map(|why| (Step::Guard, why)));
                 }
             }
+            Event::Fault(index, why) => {
+                if let Phase::Running(monitor) = &mut self.phase {
+                    monitor.on_inspection(Some((Step::Resource(index), why)));
+                }
+            }
             Event::Unguarded if matches!(self.phase, Phase::Starting(_) | Phase::Running(_)) => {
                 match self.lapse(now) {
                     Some(why) => self.leave(why, now),
@@ -210,28 +215,8 @@ impl Agent {
             }
             Event::Doubt => self.is_in_doubt = true,
             Event::Ready(outcome) => self.obstacle = outcome.err(),
+            Event::Objection(objection) => self.on_objection(objection, now),
             Event::Terminate => self.is_terminating = true,
-        }
-    }
-
-    /// Like [`Event::View`], with the notes of the same read.
-    #[doc(hidden)] // For the program and its simulator.
-    pub fn handle_view(&mut self, view: View, notes: AllNotes, now: Duration) {
-        if let Some(old) =
-            notes.get(self.placement.machine()).filter(|_| self.stored_notes.is_none())
-        {
-            self.notes.last_reset = old.last_reset;
-            self.notes.last_stop = old.last_stop;
-        }
-        self.stored_notes = Some(notes);
-        self.on_view(view, now);
-    }
-
-    /// Like a failed [`Event::Inspected`], but a local restart begins at the resource with this index.
-    #[doc(hidden)] // For the program.
-    pub fn handle_fault(&mut self, index: usize, why: String) {
-        if let Phase::Running(monitor) = &mut self.phase {
-            monitor.on_inspection(Some((Step::Resource(index), why)));
         }
     }
 
@@ -302,13 +287,6 @@ impl Agent {
     #[must_use]
     pub const fn report(&self) -> &Report {
         &self.report
-    }
-
-    /// What goes into the store with the report.
-    #[doc(hidden)] // For the program and its simulator.
-    #[must_use]
-    pub const fn notes(&self) -> &Notes {
-        &self.notes
     }
 
     fn decide(&mut self, now: Duration, date: Duration) {
@@ -524,13 +502,15 @@ impl Agent {
     }
 
     fn on_view(&mut self, view: View, now: Duration) {
-        // The next holder learns from the latest turn's report why the service moved.
         if let Some(old) = view.reports.get(self.placement.machine())
             && self.placement.view().is_none()
-            && old.token > 0
         {
-            (self.report.token, self.has_failed) = (old.token, old.has_failed());
-            self.report.left = old.left.clone().or_else(|| Some(self.silent_departure.to_owned()));
+            (self.report.last_reset, self.report.last_stop) = (old.last_reset, old.last_stop);
+            // The next holder learns from the latest turn's report why the service moved.
+            if old.token > 0 {
+                (self.report.token, self.has_failed) = (old.token, old.has_failed());
+                self.report.left = old.left.clone().or_else(|| Some(self.silent_departure.into()));
+            }
         }
         self.placement.on_view(view, now);
     }
@@ -539,7 +519,7 @@ impl Agent {
     fn publish(&mut self, now: Duration) {
         self.report.state = self.state(now);
         self.report.paused = self.placement.is_paused();
-        self.notes.is_slow = self.is_slow(now);
+        self.report.is_slow = self.is_slow(now);
         self.report.health = if self.has_failed { Health::Failing } else { Health::Unchecked };
         if self.report.state == State::Standby {
             self.report.problem = self.standby.as_ref().and_then(Monitor::doubt).map(shorten);
@@ -554,21 +534,14 @@ impl Agent {
             self.report.cause = Some(shorten(&cause));
         }
         let Some(view) = self.placement.view() else { return };
-        let is_stored = view.reports.get(self.placement.machine()) == Some(&self.report)
-            && self.own_stored_notes().is_none_or(|stored| *stored == self.notes);
-        let is_due = self.published.as_ref().is_none_or(|(report, notes, at)| {
-            *report != self.report
-                || *notes != self.notes
-                || !is_stored && *at + PUBLISH_AGAIN <= now
+        let is_stored = view.reports.get(self.placement.machine()) == Some(&self.report);
+        let is_due = self.published.as_ref().is_none_or(|(report, at)| {
+            *report != self.report || !is_stored && *at + PUBLISH_AGAIN <= now
         });
         if is_due {
-            self.published = Some((self.report.clone(), self.notes.clone(), now));
+            self.published = Some((self.report.clone(), now));
             self.actions.push_back(Action::Publish(self.report.clone()));
         }
-    }
-
-    fn own_stored_notes(&self) -> Option<&Notes> {
-        self.stored_notes.as_ref()?.get(self.placement.machine())
     }
 
     /// Whether a start without a time limit, or a stop, has kept the service down for long.

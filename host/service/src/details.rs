@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cause::is_planned;
 use crate::{Definition, Report};
 
 /// One machine's facts for operators. No decision about placement depends on them.
@@ -50,9 +49,11 @@ impl Details {
     /// Records the turn of this report, if it followed a failure.
     pub fn note(&mut self, report: &Report) {
         // The cause may be corrected during the turn.
-        let Some(cause) = &report.cause else { return };
+        if report.cause.is_none() {
+            return;
+        }
         self.failovers.retain(|(token, _)| *token != report.token);
-        if !is_planned(cause) {
+        if report.follows_failure() {
             self.failovers.truncate(MAX_FAILOVERS - 1);
             self.failovers.insert(0, (report.token, report.since));
         }

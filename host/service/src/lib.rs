@@ -12,7 +12,6 @@ mod deadlines;
 mod definition;
 mod details;
 mod durations;
-mod notes;
 mod overview;
 mod probe;
 mod report;
@@ -22,14 +21,13 @@ mod view;
 
 pub use address::Address;
 pub use agent::{Action, Agent, Event, Step};
+pub use cause::READY_CHECK;
 pub use deadlines::{Deadlines, Grant};
 pub use definition::{Check, Definition, Resource, check_name};
 pub use details::Details;
-#[doc(hidden)] // For the program and its simulator.
-pub use notes::{AllNotes, Notes};
 pub use overview::Overview;
 pub use probe::Probe;
 pub use report::{Health, Report, State};
-pub use status::{READY_CHECK, ServiceStatus};
+pub use status::ServiceStatus;
 pub use summary::{Standing, Summary};
 pub use view::{Order, PREFIX, View, changes, lock_name};

@@ -10,7 +10,7 @@ use coracle_store::Client;
 use coracle_store::internal::health::{self, Member, Problem};
 use serde::Serialize;
 
-use crate::notes::{NO_MAJORITY, WAS_RESET};
+use crate::cause::NO_MAJORITY;
 use crate::{Health, ServiceStatus, State, lock_name};
 
 /// A cluster and its services. `Display` prints it as `coracle health` does, and serde as `--json`.
@@ -88,7 +88,7 @@ impl Overview {
         services.iter().find_map(|service| {
             let holder = service.summary.machine.as_deref()?;
             // Both may be stuck for the same mistake, which has reset a machine already.
-            if holder == machine && service.notes.no_reset.as_deref() == Some(WAS_RESET) {
+            if holder == machine && service.holder.follows_reset() {
                 return Some("another service is stuck here, and a machine was reset for that");
             }
             // No other machine would take it, and somebody may be working on it.
@@ -161,7 +161,7 @@ fn problems(service: &ServiceStatus) -> Vec<Problem> {
                 problems.push(problem(Diagnosis::ResetPending, &text));
             }
         }
-        state if service.notes.is_slow => {
+        state if service.holder.is_slow => {
             let text = format!("has been {state} on {machine} for over a minute");
             problems.push(problem(Diagnosis::ServiceSlow, &text));
         }
@@ -207,17 +207,13 @@ const RESTLESS: usize = 3;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Details, Notes, Report, View};
+    use crate::cause::WAS_RESET;
+    use crate::{Details, Report, View};
 
     const DATE: Duration = Duration::from_secs(10_000);
 
     /// The problems of a healthy service on a, with the standby b, after `fault`.
     fn judged(fault: impl FnOnce(&mut View, &mut Details)) -> Vec<String> {
-        judged_with(Notes::default(), fault)
-    }
-
-    /// The same, with these notes of a.
-    fn judged_with(notes: Notes, fault: impl FnOnce(&mut View, &mut Details)) -> Vec<String> {
         let running = Report { state: State::Running, token: 7, ..Report::default() };
         let mut view = View {
             line: vec!["a".into(), "b".into()],
@@ -228,8 +224,7 @@ mod tests {
         let mut details = Details::default();
         fault(&mut view, &mut details);
         let details = [("a".into(), details)].into();
-        let status =
-            ServiceStatus::new("shop", &view, &details, &[("a".into(), notes)].into(), DATE);
+        let status = ServiceStatus::new("shop", &view, &details, DATE);
         problems(&status).iter().map(|it| format!("{} {}", it.severity, it.kind)).collect()
     }
 
@@ -275,34 +270,30 @@ mod tests {
 
     #[test]
     fn a_slow_start_a_coming_reset_and_a_stray_container_are_problems() {
-        let judge = |state, notes| {
-            judged_with(notes, |view, _| view.reports.get_mut("a").unwrap().state = state)
+        let judge = |report: Report| {
+            judged(|view, _| _ = view.reports.insert("a".into(), Report { token: 7, ..report }))
         };
-        assert_eq!(judge(State::Starting, Notes::default()), ["WARNING service_unwell"]);
-        let slow = Notes { is_slow: true, ..Notes::default() };
-        assert_eq!(judge(State::Starting, slow), ["CRITICAL service_slow"]);
-        let coming = Notes { reset_at: Some(10_042), ..Notes::default() };
-        assert_eq!(
-            judge(State::Stuck, coming),
-            ["CRITICAL service_stuck", "CRITICAL reset_pending"]
-        );
+        let starting = Report { state: State::Starting, ..Report::default() };
+        assert_eq!(judge(starting.clone()), ["WARNING service_unwell"]);
+        assert_eq!(judge(Report { is_slow: true, ..starting }), ["CRITICAL service_slow"]);
+        let coming = Report { state: State::Stuck, reset_at: Some(10_042), ..Report::default() };
+        assert_eq!(judge(coming), ["CRITICAL service_stuck", "CRITICAL reset_pending"]);
         let stray = judged(|_, details| details.stray = Some("tin runs".into()));
         assert_eq!(stray, ["WARNING stray_container"]);
     }
 
-    /// The reasons against a reset of a and b, on which services with these notes are stuck.
-    fn objections(stuck: &[(&str, Notes)]) -> [Option<&'static str>; 2] {
+    /// The reasons against a reset of a and b, on which services with these reports are stuck.
+    fn objections(stuck: &[(&str, Report)]) -> [Option<&'static str>; 2] {
         ["a", "b"].map(|machine| overview_of(stuck).why_not_to_reset(machine))
     }
 
-    fn overview_of(stuck: &[(&str, Notes)]) -> Overview {
-        let status = |(machine, notes): &(&str, Notes)| {
+    fn overview_of(stuck: &[(&str, Report)]) -> Overview {
+        let status = |(machine, report): &(&str, Report)| {
             let name = || (*machine).to_owned();
-            let report = Report { state: State::Stuck, token: 7, ..Report::default() };
+            let report = Report { state: State::Stuck, token: 7, ..report.clone() };
             let reports = [(name(), report)].into();
             let view = View { line: vec![name()], token: Some(7), reports, ..View::default() };
-            let notes = [(name(), notes.clone())].into();
-            ServiceStatus::new(machine, &view, &BTreeMap::new(), &notes, DATE)
+            ServiceStatus::new(machine, &view, &BTreeMap::new(), DATE)
         };
         let mut cluster = health::Health::default();
         cluster.survives = 1;
@@ -311,22 +302,22 @@ mod tests {
 
     #[test]
     fn of_two_machines_that_have_announced_a_reset_only_one_can_be_spared() {
-        let coming = Notes { reset_at: Some(1), ..Notes::default() };
+        let coming = Report { reset_at: Some(1), ..Report::default() };
         let found = objections(&[("a", coming.clone()), ("b", coming)]);
         assert_eq!(found, [None, Some("another machine resets first")]);
     }
 
     #[test]
     fn a_machine_is_not_reset_under_another_service_that_is_in_maintenance() {
-        let mut overview = overview_of(&[("a", Notes::default()), ("b", Notes::default())]);
+        let mut overview = overview_of(&[("a", Report::default()), ("b", Report::default())]);
         overview.services.as_mut().unwrap()[1].summary.maintenance = true;
         assert_eq!(["a", "b"].map(|name| overview.why_not_to_reset(name).is_some()), [false, true]);
     }
 
     #[test]
     fn one_mistake_in_two_services_does_not_reset_a_machine_for_each() {
-        let moved = Notes { no_reset: Some(WAS_RESET.into()), ..Notes::default() };
-        let found = objections(&[("b", moved), ("b", Notes::default())]);
+        let moved = Report { no_reset: Some(WAS_RESET.into()), ..Report::default() };
+        let found = objections(&[("b", moved), ("b", Report::default())]);
         assert_eq!(found.map(|why| why.is_some()), [false, true]);
     }
 

@@ -27,6 +27,18 @@ pub struct Report {
     pub left: Option<String>,
     /// Whether the agent knows that the service is in maintenance.
     pub paused: bool,
+    /// When the machine is going to be reset, in seconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reset_at: Option<u64>,
+    /// Why it is not, although the service is stuck.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub no_reset: Option<String>,
+    /// The token of the latest turn in which it has decided to reset; zero if there was none.
+    pub last_reset: u64,
+    /// The token of the latest turn in which the service has run there, and then stopped.
+    pub last_stop: u64,
+    /// Whether a start or a stop has been in progress for unusually long.
+    pub is_slow: bool,
 }
 
 /// The state of a service on one machine.
@@ -132,5 +144,25 @@ impl fmt::Display for Health {
             Self::Failing => "failing",
             Self::Unchecked => "unchecked",
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// As 0.1.3 has stored it. Never edit it.
+    const STORED: &str = concat!(
+        r#"{"digest":"0badcafe","state":"stuck","health":"failing","problem":"busy","token":7,"#,
+        r#""since":1000,"cause":"first start","left":"shut down","paused":false,"reset_at":1090,"#,
+        r#""no_reset":"why","last_reset":5,"last_stop":6,"is_slow":true}"#
+    );
+
+    #[test]
+    fn a_report_keeps_its_stored_form() {
+        let report: Report = serde_json::from_str(STORED).unwrap();
+        assert_eq!((report.reset_at, report.last_reset, report.last_stop), (Some(1090), 5, 6));
+        assert_eq!(serde_json::to_string(&report).unwrap(), STORED);
+        assert_eq!(serde_json::from_str::<Report>("{}").unwrap(), Report::default());
     }
 }

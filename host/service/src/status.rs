@@ -9,8 +9,8 @@ use coracle_store::{Client, StoreError};
 use serde::Serialize;
 
 use crate::report::Fitness;
-use crate::view::{details_of, notes_of};
-use crate::{AllNotes, Details, Health, Notes, PREFIX, Standing, State, Summary, View};
+use crate::view::details_of;
+use crate::{Details, Health, PREFIX, Report, Standing, State, Summary, View};
 
 /// The state of a service, with its warnings. `Display` prints it as `coracle service list` does, and
 /// serde as `--json`.
@@ -34,9 +34,9 @@ pub struct ServiceStatus {
     #[serde(skip)]
     #[doc(hidden)] // For the program.
     pub last_token: u64,
-    /// Those of the machine that has the service.
+    /// The report of the machine that has the service, or else an empty one.
     #[serde(skip)]
-    pub(crate) notes: Notes,
+    pub(crate) holder: Report,
     /// Those warnings that are about containers on a machine without the lock.
     #[serde(skip)]
     pub(crate) strays: Vec<String>,
@@ -66,7 +66,7 @@ impl ServiceStatus {
         let items = client.list(PREFIX, |_| {})?.items;
         let views = View::all(&lines, &items);
         let status = |(name, view): (&String, &View)| {
-            Self::new(name, view, &details_of(name, view, &items), &notes_of(name, &items), date)
+            Self::new(name, view, &details_of(name, view, &items), date)
         };
         let mut all: Vec<_> = views.iter().map(status).collect();
         for place in 0..all.len() {
@@ -81,7 +81,6 @@ impl ServiceStatus {
         service: &str,
         view: &View,
         details: &BTreeMap<String, Details>,
-        notes: &AllNotes,
         date: Duration,
     ) -> Self {
         let mut summary = Summary::new(service, view);
@@ -102,8 +101,8 @@ impl ServiceStatus {
             Fitness::Fit => false,
         });
         let followers = details.iter().filter_map(|(machine, details)| {
-            let problem = view.reports.get(machine)?.problem.as_ref()?;
-            let followed = details.follows.clone().filter(|_| problem.starts_with(READY_CHECK))?;
+            let report = view.reports.get(machine)?;
+            let followed = details.follows.clone().filter(|_| report.fails_ready_check())?;
             Some((machine.clone(), followed))
         });
         let mut warnings = Vec::new();
@@ -123,12 +122,13 @@ impl ServiceStatus {
         warnings.extend(strays.iter().cloned());
         // Without `since`, the report is that of an earlier turn.
         let holder = summary.machine.as_ref().filter(|_| summary.since.is_some());
-        let notes = holder.and_then(|machine| notes.get(machine)).cloned().unwrap_or_default();
+        let holder =
+            holder.and_then(|machine| view.reports.get(machine)).cloned().unwrap_or_default();
         Self {
             summary,
-            reset_at: notes.reset_at,
+            reset_at: holder.reset_at,
             last_token: view.reports.values().map(|report| report.token).max().unwrap_or(0),
-            notes,
+            holder,
             strays,
             recent_failovers,
             warnings,
@@ -225,7 +225,7 @@ impl fmt::Display for ServiceStatus {
             let command = format!("coracle service maintenance on --service {}", summary.service);
             write!(f, "\n  {announcement}, unless `{command}` calls that off")?;
         }
-        self.notes.no_reset.iter().try_for_each(|why| write!(f, "\n  no reset: {why}"))?;
+        self.holder.no_reset.iter().try_for_each(|why| write!(f, "\n  no reset: {why}"))?;
         let followed: BTreeSet<_> = self.followers.values().collect();
         followed.iter().try_for_each(|service| write!(f, "\n  follows: {service}"))?;
         summary.last_move.iter().try_for_each(|why| write!(f, "\n  last move: {why}"))?;
@@ -254,7 +254,3 @@ fn age(seconds: u64) -> String {
         _ => format!("{}d", seconds / 86_400),
     }
 }
-
-/// How a report's problem begins if the ready check is what keeps the machine out of the queue.
-#[doc(hidden)] // For the program's agent.
-pub const READY_CHECK: &str = "the ready check";

@@ -8,7 +8,7 @@ use coracle_store::lock::Line;
 use coracle_store::{Client, Item, StoreError};
 
 use crate::report::Fitness;
-use crate::{AllNotes, Details, Report};
+use crate::{Details, Report};
 
 /// What the store says about one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,22 +42,10 @@ impl View {
     /// # Errors
     /// If the cluster does not answer.
     pub fn read(client: &mut Client, service: &str) -> Result<Self, StoreError> {
-        Self::read_with_notes(client, service).map(|(view, _)| view)
-    }
-
-    /// Like [`read`](Self::read), and also returns the machines' notes.
-    ///
-    /// # Errors
-    /// If the cluster does not answer.
-    #[doc(hidden)] // For the program and its simulator.
-    pub fn read_with_notes(
-        client: &mut Client,
-        service: &str,
-    ) -> Result<(Self, AllNotes), StoreError> {
         // The queue comes first: a view that shows the effect of an order must show the order.
         let lines = client.lines(Some(&lock_name(service)))?;
         let items = client.list(PREFIX, |_| {})?.items;
-        Ok((Self::new(service, lines.first(), &items), notes_of(service, &items)))
+        Ok(Self::new(service, lines.first(), &items))
     }
 
     /// Reads the views of all services that a machine has reported.
@@ -153,17 +141,6 @@ impl View {
     }
 }
 
-/// The notes of each machine. The view says so if a report is unreadable.
-pub(crate) fn notes_of(service: &str, items: &[Item]) -> AllNotes {
-    let notes = items.iter().filter_map(|item| match parts(item)[..] {
-        [REPORT, name, machine] if name == service => {
-            Some((machine.to_owned(), serde_json::from_slice(item.value.whole()?).ok()?))
-        }
-        _ => None,
-    });
-    notes.collect()
-}
-
 /// The details of each machine that has a report in the view.
 pub(crate) fn details_of(service: &str, view: &View, items: &[Item]) -> BTreeMap<String, Details> {
     let details = items.iter().filter_map(|item| {
@@ -176,7 +153,7 @@ pub(crate) fn details_of(service: &str, view: &View, items: &[Item]) -> BTreeMap
             details.warnings.push(format!("its details are unreadable: {error}"));
             details
         });
-        // An agent of 0.1.0 may have replaced the report since.
+        // After a new definition, the report is written before the details.
         (details.digest == report.digest).then(|| (machine.to_owned(), details))
     });
     details.collect()
@@ -187,36 +164,14 @@ pub mod changes {
     use std::time::Duration;
 
     use coracle_store::Change;
-    use serde::Serialize;
 
     use super::{DETAILS, DRAIN, MOVE, PAUSE, PREFIX, REPORT};
-    use crate::{Details, Notes, Report};
+    use crate::{Details, Report};
 
     /// Replaces a machine's report.
     #[must_use]
     pub fn report(service: &str, machine: &str, report: &Report) -> Change {
         let value = serde_json::to_vec(report).expect("strings and numbers always serialize");
-        Change::new().set(key(&[REPORT, service, machine]), value)
-    }
-
-    /// Replaces a machine's report and notes.
-    #[doc(hidden)] // For the program and its simulator.
-    #[must_use]
-    pub fn report_with_notes(
-        service: &str,
-        machine: &str,
-        report: &Report,
-        notes: &Notes,
-    ) -> Change {
-        #[derive(Serialize)]
-        struct Stored<'a> {
-            #[serde(flatten)]
-            report: &'a Report,
-            #[serde(flatten)]
-            notes: &'a Notes,
-        }
-        let value = serde_json::to_vec(&Stored { report, notes });
-        let value = value.expect("strings and numbers always serialize");
         Change::new().set(key(&[REPORT, service, machine]), value)
     }
 

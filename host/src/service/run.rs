@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use coracle_service::{Action, Agent, AllNotes, Details, Event, State, Step, View};
+use coracle_service::{Action, Agent, Details, Event, State, Step, View};
 use coracle_store::lock::{Place, now};
 
 use super::control::{self, Answer, Request};
@@ -39,7 +39,7 @@ use announcer::Announcer;
 use cluster::{Cluster, Publisher};
 use place::Queue;
 use readiness::{Finding, Readiness};
-use resources::{Outcome, Resources};
+use resources::Resources;
 use strays::Strays;
 
 /// Runs the agent of a service until a signal.
@@ -202,12 +202,10 @@ struct Runner {
 enum Input {
     Event(Event),
     /// The outcome of work that began in this generation of the resources.
-    Outcome(u64, Outcome),
+    Outcome(u64, Event),
     /// The containers that a sweep has found, each with whether it was stopped.
     Swept(io::Result<Vec<(String, bool)>>),
-    View(View, AllNotes),
-    /// What the cluster has against a reset of this machine.
-    Objection(Option<&'static str>),
+    View(View),
     /// The place that the request with this number has got.
     Place(u64, Arc<Place>),
     Finding(Finding),
@@ -263,14 +261,14 @@ impl Runner {
         }
         let is_running = self.agent.report().state == State::Running;
         for outcome in self.resources.poll(self.agent.deadlines(), is_running)? {
-            self.take_outcome(outcome);
+            self.agent.handle(outcome, now());
         }
         loop {
             self.check_readiness();
             let date = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             let action = self.agent.poll(now(), date);
             self.announcer.update(self.agent.report());
-            self.announcer.update_reset(self.agent.notes(), date);
+            self.announcer.update_reset(self.agent.report(), date);
             match action {
                 Some(Action::Exit) => return Ok(false),
                 Some(action) => self.act(action)?,
@@ -321,25 +319,17 @@ impl Runner {
         self.flaws.iter().chain(of_watchdog).chain(&self.hook_failure)
     }
 
-    fn take_outcome(&mut self, outcome: Outcome) {
-        match outcome {
-            Outcome::Event(event) => self.agent.handle(event, now()),
-            Outcome::Fault(index, why) => self.agent.handle_fault(index, why),
-        }
-    }
-
     fn take(&mut self, input: Input) -> io::Result<()> {
         match input {
             Input::Event(event) => self.agent.handle(event, now()),
-            Input::View(view, notes) => {
+            Input::View(view) => {
                 self.announcer.compare(&view);
                 self.has_standby = view.line.len() > 1;
                 self.view_due = Instant::now();
-                self.agent.handle_view(view, notes, now());
+                self.agent.handle(Event::View(view), now());
             }
-            Input::Objection(objection) => self.agent.set_objection(objection, now()),
             Input::Outcome(generation, outcome) if self.resources.is_current(generation) => {
-                self.take_outcome(outcome);
+                self.agent.handle(outcome, now());
             }
             Input::Swept(swept) => self.strays.take(swept),
             Input::Place(request, place) => self.queue.adopt(request, place)?,
@@ -415,7 +405,7 @@ impl Runner {
             Action::Check => self.resources.check(),
             Action::Publish(report) => {
                 self.details.note(&report);
-                self.publisher.send(Some((report, self.agent.notes().clone())), &self.details);
+                self.publisher.send(Some(report), &self.details);
                 Ok(())
             }
             Action::Exit => Ok(()),

@@ -182,8 +182,7 @@ impl Placement {
     /// The preferred machine, if it is fit, and has not sent the service away under another definition.
     fn preferred(&self, view: &View) -> Option<&str> {
         let is_suited = |report: &Report| {
-            let prefers_another =
-                report.digest != self.digest && report.left.as_deref() == Some(FAILBACK);
+            let prefers_another = report.digest != self.digest && report.has_failed_back();
             report.fitness() == Fitness::Fit && !prefers_another
         };
         self.prefer.as_deref().filter(|prefer| view.reports.get(*prefer).is_none_or(is_suited))

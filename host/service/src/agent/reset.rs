@@ -5,8 +5,7 @@
 use std::time::Duration;
 
 use super::Agent;
-use crate::cause::RESET;
-use crate::notes::{NO_MAJORITY, WAS_RESET};
+use crate::cause::{NO_MAJORITY, RESET, WAS_RESET};
 
 /// The way from a stop that fails to a reset.
 #[derive(Debug, Default)]
@@ -26,18 +25,15 @@ struct Departure {
 }
 
 impl Agent {
-    /// Passes on the [cluster's reason against a reset](crate::Overview::why_not_to_reset). Repeat
-    /// that every few seconds while the service is stuck, or the machine is not reset.
-    #[doc(hidden)] // For the program and its simulator.
-    pub fn set_objection(&mut self, objection: Option<&'static str>, now: Duration) {
+    pub(super) fn on_objection(&mut self, objection: Option<&'static str>, now: Duration) {
         self.reset.objection = Some((objection, now));
     }
 
     /// Whether the watchdog is to be starved. The store must have the decision first, since that
     /// keeps the same failure from resetting another machine.
     pub(super) fn is_resetting(&self) -> bool {
-        let stored = self.own_stored_notes().map(|notes| notes.last_reset);
-        self.is_reset_due() && stored == Some(self.report.token)
+        let stored = self.placement.view().and_then(|it| it.reports.get(self.placement.machine()));
+        self.is_reset_due() && stored.is_some_and(|stored| stored.last_reset == self.report.token)
     }
 
     pub(super) const fn is_reset_due(&self) -> bool {
@@ -58,21 +54,21 @@ impl Agent {
             return self.call_reset_off(None);
         }
         let due = *self.reset.due.get_or_insert((since + STOP_PATIENCE).max(now + NOTICE));
-        self.notes.no_reset = None;
-        self.notes.reset_at.get_or_insert((date + due.saturating_sub(now)).as_secs());
+        self.report.no_reset = None;
+        self.report.reset_at.get_or_insert((date + due.saturating_sub(now)).as_secs());
         if due <= now && self.reset.replaced.is_none() {
             let left = self.report.left.replace(RESET.to_owned());
             self.reset.replaced = Some(Departure { left, has_failed: self.has_failed });
             self.has_failed = true;
-            self.notes.last_reset = self.report.token;
+            self.report.last_reset = self.report.token;
         }
     }
 
     /// `last_reset` stays, because the device may fire before it is fed again.
     pub(super) fn call_reset_off(&mut self, why: Option<&str>) {
         self.reset.due = None;
-        self.notes.reset_at = None;
-        self.notes.no_reset = why.map(str::to_owned);
+        self.report.reset_at = None;
+        self.report.no_reset = why.map(str::to_owned);
         if let Some(Departure { left, has_failed }) = self.reset.replaced.take() {
             self.report.left = left;
             self.has_failed = has_failed;
@@ -80,12 +76,14 @@ impl Agent {
     }
 
     fn why_not_to_reset(&self, now: Duration) -> Option<&'static str> {
-        let all = self.stored_notes.iter().flat_map(|all| all.values()).chain([&self.notes]);
-        let mut earlier =
-            all.map(|notes| notes.last_reset).filter(|turn| *turn != self.report.token);
+        let all = self.placement.view().into_iter().flat_map(|view| view.reports.values());
+        let mut earlier = all
+            .chain([&self.report])
+            .map(|it| it.last_reset)
+            .filter(|turn| *turn != self.report.token);
         if self.placement.is_paused() {
             Some("the service is in maintenance")
-        } else if earlier.any(|turn| turn > self.notes.last_stop) {
+        } else if earlier.any(|turn| turn > self.report.last_stop) {
             Some(WAS_RESET)
         } else if !self.placement.has_standby() {
             Some("no other machine is ready")

@@ -73,7 +73,7 @@ impl Agent {
                 self.phase = Phase::Idle;
                 self.call_reset_off(None);
                 if self.has_run {
-                    self.notes.last_stop = self.report.token;
+                    self.report.last_stop = self.report.token;
                 }
                 if stop.restart_from.is_none() || self.is_in_doubt {
                     self.release();

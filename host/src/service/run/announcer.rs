@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use coracle_service::{Health, Notes, Report, State, View};
+use coracle_service::{Health, Report, State, View};
 
 use super::{Inbox, Input, SharedSpec, say, spawn};
 use crate::os::thread::JoinHandle;
@@ -121,9 +121,9 @@ impl Announcer {
     }
 
     /// Logs that a reset is coming, or is not. `date` is the time since 1970.
-    pub fn update_reset(&mut self, notes: &Notes, date: Duration) {
+    pub fn update_reset(&mut self, report: &Report, date: Duration) {
         let service = &self.service;
-        match (mem::replace(&mut self.reset_at, notes.reset_at), notes.reset_at) {
+        match (mem::replace(&mut self.reset_at, report.reset_at), report.reset_at) {
             (None, Some(at)) => say(
                 service,
                 format_args!(
@@ -135,8 +135,8 @@ impl Announcer {
             (Some(_), None) => say(service, "the reset is called off"),
             _ => {}
         }
-        if self.no_reset != notes.no_reset {
-            self.no_reset.clone_from(&notes.no_reset);
+        if self.no_reset != report.no_reset {
+            self.no_reset.clone_from(&report.no_reset);
             self.no_reset.iter().for_each(|why| say(service, format_args!("no reset: {why}")));
         }
     }

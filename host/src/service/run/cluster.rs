@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle::Server;
-use coracle_service::{AllNotes, Details, Notes, Overview, PREFIX, Report, View, changes};
+use coracle_service::{Details, Event, Overview, PREFIX, Report, View, changes};
 use coracle_store::lock::DEFAULT_HOLD;
 use coracle_store::{Client, StoreError, Watch};
 
@@ -28,7 +28,7 @@ pub struct Cluster {
 
 /// The thread that writes reports.
 pub struct Publisher {
-    reports: Sender<(Option<(Report, Notes)>, Details)>,
+    reports: Sender<(Option<Report>, Details)>,
     thread: JoinHandle<()>,
 }
 
@@ -53,12 +53,12 @@ impl Cluster {
         let work = move || {
             loop {
                 match self.next_view(&mut client, &mut watch, interval) {
-                    Ok((view, notes)) => {
+                    Ok(view) => {
                         answered = Instant::now();
                         if std::mem::take(&mut is_told) {
                             say(&self.service, "the cluster answers again");
                         }
-                        if !inbox.send(Input::View(view, notes)) {
+                        if !inbox.send(Input::View(view)) {
                             return;
                         }
                     }
@@ -80,13 +80,13 @@ impl Cluster {
         let (mut client, machine) = (self.client()?, self.machine.clone());
         spawn("survey", move || {
             let overview = Overview::check(&mut client, LIMIT, &adopted_names(), date());
-            inbox.send(Input::Objection(overview.why_not_to_reset(&machine)));
+            inbox.send(Input::Event(Event::Objection(overview.why_not_to_reset(&machine))));
             thread::sleep(INTERVAL);
         })
     }
 
     pub fn publisher(&self) -> io::Result<Publisher> {
-        let (reports, pending) = channel::<(Option<(Report, Notes)>, Details)>();
+        let (reports, pending) = channel::<(Option<Report>, Details)>();
         let (mut client, Self { service, machine, .. }) = (self.client()?, self.clone());
         let thread = spawn("report", move || {
             let mut write = |change| {
@@ -104,9 +104,7 @@ impl Cluster {
                     (latest, unwritten) = (report.or(latest), Some(details));
                 }
                 // The agent sends a report again while the view lacks it.
-                if latest.is_none_or(|(report, notes)| {
-                    write(changes::report_with_notes(&service, &machine, &report, &notes))
-                }) {
+                if latest.is_none_or(|report| write(changes::report(&service, &machine, &report))) {
                     unwritten
                         .take_if(|details| write(changes::details(&service, &machine, details)));
                 }
@@ -120,7 +118,7 @@ impl Cluster {
         client: &mut Client,
         watch: &mut Option<Watch>,
         interval: Duration,
-    ) -> Result<(View, AllNotes), StoreError> {
+    ) -> Result<View, StoreError> {
         if let Some(watch) = watch {
             // One read covers all changes that have arrived.
             let mut longest = interval;
@@ -130,13 +128,13 @@ impl Cluster {
         } else {
             *watch = Some(client.watch(PREFIX, true, None)?);
         }
-        View::read_with_notes(client, &self.service)
+        View::read(client, &self.service)
     }
 }
 
 impl Publisher {
     /// Writes a report and the details, unless newer ones follow first.
-    pub fn send(&self, report: Option<(Report, Notes)>, details: &Details) {
+    pub fn send(&self, report: Option<Report>, details: &Details) {
         if self.reports.send((report, details.clone())).is_err() {
             log::error!("the thread that writes reports has ended");
         }

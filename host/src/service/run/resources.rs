@@ -59,13 +59,6 @@ pub struct Resources {
     sweeps: Sweeps,
 }
 
-/// What has happened to the resources.
-pub enum Outcome {
-    Event(Event),
-    /// The resource with this index has ended, for this reason.
-    Fault(usize, String),
-}
-
 /// A guard that this process has started.
 struct Process {
     guarded: Guarded,
@@ -140,7 +133,7 @@ impl Resources {
         &mut self,
         deadlines: Option<Deadlines>,
         is_running: bool,
-    ) -> io::Result<Vec<Outcome>> {
+    ) -> io::Result<Vec<Event>> {
         if std::mem::replace(&mut self.deadlines, deadlines) != deadlines
             && let Some(deadlines) = deadlines
         {
@@ -150,26 +143,22 @@ impl Resources {
         }
         let mut events = Vec::new();
         if let Err(why) = self.addresses.extend(deadlines) {
-            events.push(Event::Inspected(Err(why.to_string())).into());
+            events.push(Event::Inspected(Err(why.to_string())));
         }
         if let Some(status) = self.command.as_mut().and_then(Process::poll) {
-            events.extend(status.is_none().then(|| Event::Doubt.into()));
+            events.extend(status.is_none().then_some(Event::Doubt));
             match (self.command.take_if(|process| process.is_awaited), status) {
                 (Some(_), _) => self.confirm_command()?,
                 (None, Some(status)) => {
                     let why = format!("the command has ended with status {status}");
-                    events.push(Outcome::fault(
-                        &self.definition,
-                        &Resource::Command(Vec::new()),
-                        why,
-                    ));
+                    events.push(failure(&self.definition, &Resource::Command(Vec::new()), why));
                 }
-                (None, None) => events.push(Event::Unguarded.into()),
+                (None, None) => events.push(Event::Unguarded),
             }
         }
         if self.address_guard.as_mut().and_then(Process::poll).is_some() {
             let is_awaited = self.address_guard.take().is_some_and(|it| it.is_awaited);
-            events.push(if is_awaited { Event::Done(Ok(())) } else { Event::Unguarded }.into());
+            events.push(if is_awaited { Event::Done(Ok(())) } else { Event::Unguarded });
         }
         if is_running {
             self.inspect()?;
@@ -264,7 +253,7 @@ impl Resources {
         let (service, revision) = (self.site.service.clone(), Arc::downgrade(&self.revision));
         let work = move || {
             let outcome = check::run(&service, &check);
-            revision.upgrade().map(|_| Event::Checked(outcome).into())
+            revision.upgrade().map(|_| Event::Checked(outcome))
         };
         self.in_background(work).map(drop)
     }
@@ -333,7 +322,7 @@ impl Resources {
 
     fn in_background(
         &self,
-        work: impl FnOnce() -> Option<Outcome> + Send + 'static,
+        work: impl FnOnce() -> Option<Event> + Send + 'static,
     ) -> io::Result<JoinHandle<()>> {
         let (inbox, generation) = (self.inbox.clone(), self.generation);
         spawn("step", move || {
@@ -346,23 +335,16 @@ impl Resources {
     /// Sends the outcome of a step that needed no thread.
     fn finish(&self, outcome: io::Result<()>) -> io::Result<()> {
         let event = Event::Done(outcome.map_err(|why| why.to_string()));
-        let is_sent = self.inbox.send(Input::Outcome(self.generation, event.into()));
+        let is_sent = self.inbox.send(Input::Outcome(self.generation, event));
         if is_sent { Ok(()) } else { Err(Error::other("the event loop has ended")) }
     }
 }
 
-impl Outcome {
-    fn fault(definition: &Definition, resource: &Resource, why: String) -> Self {
-        match definition.resources.iter().position(|own| own.collides(resource)) {
-            Some(index) => Self::Fault(index, why),
-            None => Event::Inspected(Err(why)).into(),
-        }
-    }
-}
-
-impl From<Event> for Outcome {
-    fn from(event: Event) -> Self {
-        Self::Event(event)
+/// The event for a resource that has failed.
+fn failure(definition: &Definition, resource: &Resource, why: String) -> Event {
+    match definition.resources.iter().position(|own| own.collides(resource)) {
+        Some(index) => Event::Fault(index, why),
+        None => Event::Inspected(Err(why)),
     }
 }
 
@@ -406,8 +388,8 @@ fn task(site: &Site, definition: &Definition, words: &[String]) -> io::Result<Ta
     })
 }
 
-fn done(outcome: io::Result<()>) -> Option<Outcome> {
-    Some(Event::Done(outcome.map_err(|why| why.to_string())).into())
+fn done(outcome: io::Result<()>) -> Option<Event> {
+    Some(Event::Done(outcome.map_err(|why| why.to_string())))
 }
 
 /// For a guard that asks its command to stop, and then kills it.

@@ -19,9 +19,9 @@ fn with_mount() -> Bench {
 #[test]
 fn a_local_restart_begins_at_the_resource_that_has_failed() {
     let mut bench = with_mount();
-    bench.agent.handle_fault(2, "web.service has failed".to_owned());
+    bench.handle(Event::Fault(2, "web.service has failed".to_owned()));
     assert_eq!(bench.settle(), [Stop(Resource(2)), Start(Resource(2)), Check]);
-    bench.agent.handle_fault(2, "web.service has failed".to_owned());
+    bench.handle(Event::Fault(2, "web.service has failed".to_owned()));
     assert!(bench.settle().ends_with(&[Stop(Resource(0)), Stop(Guard), Release]));
 }
 
@@ -36,7 +36,7 @@ fn a_restart_for_a_failed_check_leaves_the_mount_alone() {
 #[test]
 fn a_local_restart_becomes_a_full_stop_if_the_lock_lapses() {
     let mut bench = with_mount();
-    bench.agent.handle_fault(2, "web.service has failed".to_owned());
+    bench.handle(Event::Fault(2, "web.service has failed".to_owned()));
     assert_eq!(bench.next(), Some(Stop(Resource(2))));
     bench.now = bench.agent.deadlines().unwrap().stop;
     bench.handle(Event::Done(Ok(())));
@@ -46,7 +46,7 @@ fn a_local_restart_becomes_a_full_stop_if_the_lock_lapses() {
 #[test]
 fn a_guard_that_ends_during_a_local_restart_is_restarted_too() {
     let mut bench = with_mount();
-    bench.agent.handle_fault(2, "web.service has failed".to_owned());
+    bench.handle(Event::Fault(2, "web.service has failed".to_owned()));
     assert_eq!(bench.next(), Some(Stop(Resource(2))));
     bench.handle(Event::Unguarded);
     bench.handle(Event::Done(Ok(())));
@@ -57,7 +57,7 @@ fn a_guard_that_ends_during_a_local_restart_is_restarted_too() {
 /// A service with a standby, whose second resource has failed to start.
 fn mistaken() -> Bench {
     let mut bench = with_mount();
-    bench.agent.handle_fault(1, "db.service has failed".to_owned());
+    bench.handle(Event::Fault(1, "db.service has failed".to_owned()));
     while bench.next() != Some(Start(Resource(1))) {
         bench.handle(Event::Done(Ok(())));
     }
@@ -70,7 +70,7 @@ fn fail_for(bench: &mut Bench, index: usize, seconds: u32) -> Vec<Action> {
     let mut actions = Vec::new();
     for _ in 0..seconds {
         bench.pass(1000);
-        bench.agent.set_objection(None, bench.now);
+        bench.handle(Event::Objection(None));
         while let Some(action) = bench.next() {
             let fails = [Start(Resource(index)), Stop(Resource(index))].contains(&action);
             bench.handle(Event::Done(if fails { Err("mistake".to_owned()) } else { Ok(()) }));
@@ -84,9 +84,9 @@ fn fail_for(bench: &mut Bench, index: usize, seconds: u32) -> Vec<Action> {
 fn a_failed_start_is_repeated_before_the_reset_and_does_not_put_that_off() {
     let mut bench = mistaken();
     assert_eq!(fail_for(&mut bench, 1, 5), []);
-    let due = bench.agent.notes().reset_at.unwrap();
+    let due = bench.agent.report().reset_at.unwrap();
     assert_eq!(fail_for(&mut bench, 1, 200), vec![Start(Resource(1)); 4]);
-    assert_eq!(bench.agent.notes().reset_at, Some(due));
+    assert_eq!(bench.agent.report().reset_at, Some(due));
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn a_stop_that_fails_is_repeated_under_the_lock_and_the_watchdog_is_fed() {
         assert!(bench.agent.feed(bench.now).is_some());
         bench.pass(5000);
     }
-    assert_eq!(bench.agent.notes().no_reset.as_deref(), Some("no other machine is ready"));
+    assert_eq!(bench.agent.report().no_reset.as_deref(), Some("no other machine is ready"));
 }
 
 #[test]
@@ -145,11 +145,10 @@ fn a_reset_begins_only_once_the_store_has_the_decision() {
             bench.handle(Event::Done(Err("busy".to_owned())));
         }
         bench.pass(1000);
-        bench.agent.set_objection(None, bench.now);
+        bench.handle(Event::Objection(None));
         assert!(bench.agent.feed(bench.now).is_some());
     }
-    let stored = [("b".to_owned(), bench.agent.notes().clone())].into();
-    bench.agent.handle_view(line(&["b", "a"]), stored, bench.now);
+    bench.handle(Event::View(reported(&["b", "a"], "b", bench.agent.report())));
     assert_eq!(bench.agent.feed(bench.now), None);
     // The stop succeeds at the last moment.
     bench.pass(5000);
@@ -179,7 +178,7 @@ fn an_agent_that_is_told_to_exit_in_doubt_resets_nothing_unannounced() {
         assert!(bench.agent.feed(bench.now).is_some());
         bench.pass(5000);
     }
-    assert_eq!(bench.agent.notes().no_reset.as_deref(), Some("no other machine is ready"));
+    assert_eq!(bench.agent.report().no_reset.as_deref(), Some("no other machine is ready"));
 }
 
 #[test]
@@ -192,7 +191,7 @@ fn a_start_that_hangs_is_given_up_only_at_its_limit() {
         bench.handle(Event::Done(Ok(())));
         assert_eq!(bench.next(), Some(Start(Resource(0))));
         bench.pass(299_999);
-        assert_eq!((bench.next(), bench.agent.notes().is_slow), (None, timeout.is_none()));
+        assert_eq!((bench.next(), bench.agent.report().is_slow), (None, timeout.is_none()));
         bench.pass(1);
         match timeout {
             Some(_) => bench.expect_handover("shop.service has not started within 300s"),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use coracle_service::{Definition, Event, Resource};
 
-use super::{Input, Outcome, Resources, spawn};
+use super::{Input, Resources, failure, spawn};
 use crate::os::thread::JoinHandle;
 use crate::service::clients::Part;
 use crate::service::containers::Containers;
@@ -155,12 +155,12 @@ impl Resources {
     }
 }
 
-fn outcome(definition: &Definition, fault: Option<Fault>) -> Outcome {
+fn outcome(definition: &Definition, fault: Option<Fault>) -> Event {
     match fault {
-        None => Event::Inspected(Ok(())).into(),
-        Some(Fault::Shutdown) => Event::Terminate.into(),
-        Some(Fault::Unguarded) => Event::Unguarded.into(),
-        Some(Fault::Unit { name, why }) => Outcome::fault(definition, &Resource::Unit(name), why),
+        None => Event::Inspected(Ok(())),
+        Some(Fault::Shutdown) => Event::Terminate,
+        Some(Fault::Unguarded) => Event::Unguarded,
+        Some(Fault::Unit { name, why }) => failure(definition, &Resource::Unit(name), why),
     }
 }
 

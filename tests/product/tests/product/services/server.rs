@@ -12,8 +12,8 @@ use coracle::NodeId;
 use coracle_devices::chance::Chance;
 use coracle_product::{Sim, TaskId};
 use coracle_service::{
-    Action, Agent, AllNotes, Definition, Event, Notes, Overview, Report, Resource, State, Step,
-    View, changes, lock_name,
+    Action, Agent, Definition, Event, Overview, Report, Resource, State, Step, View, changes,
+    lock_name,
 };
 use coracle_store::Client;
 use coracle_store::internal::release_places;
@@ -56,9 +56,9 @@ struct Machine {
     /// The description of the last agent's places.
     who: RefCell<Option<String>>,
     /// What its other threads have found out for the agent.
-    view: RefCell<Option<(View, AllNotes)>>,
+    view: RefCell<Option<View>>,
     objection: Cell<Option<Result<(), &'static str>>>,
-    report: RefCell<Option<(Report, Notes)>>,
+    report: RefCell<Option<Report>>,
     state: Cell<State>,
     /// When its guard's timer fires, if it has one.
     guard: Cell<Option<Duration>>,
@@ -163,7 +163,7 @@ impl Server {
         self.spawn(|server| {
             let mut client = server.client();
             loop {
-                if let Ok(view) = View::read_with_notes(&mut client, SERVICE) {
+                if let Ok(view) = View::read(&mut client, SERVICE) {
                     server.0.view.replace(Some(view));
                 }
                 server.sleep(Duration::from_millis(500));
@@ -172,9 +172,8 @@ impl Server {
         self.spawn(|server| {
             let mut client = server.client();
             loop {
-                if let Some((report, notes)) = server.0.report.take() {
-                    let change =
-                        changes::report_with_notes(SERVICE, &server.name(), &report, &notes);
+                if let Some(report) = server.0.report.take() {
+                    let change = changes::report(SERVICE, &server.name(), &report);
                     let _sent = client.change(&change);
                 }
                 server.sleep(TICK);
@@ -345,7 +344,7 @@ impl Server {
                     }
                     Action::Stop(step) => work = Some((step, false, time + self.duration(step))),
                     Action::Publish(report) => {
-                        self.0.report.replace(Some((report, agent.notes().clone())));
+                        self.0.report.replace(Some(report));
                     }
                     Action::Check => {
                         let outcome =
@@ -364,20 +363,17 @@ impl Server {
     }
 
     fn inform(&self, agent: &mut Agent, place: Option<&Place>, now: Duration) {
-        if let Some((view, notes)) = self.0.view.take() {
-            agent.handle_view(view, notes, now);
+        if let Some(view) = self.0.view.take() {
+            agent.handle(Event::View(view), now);
         }
         if let Some(objection) = self.0.objection.take() {
-            agent.set_objection(objection.err(), now);
+            agent.handle(Event::Objection(objection.err()), now);
         }
         if let Some(place) = place {
             agent.handle(Event::Lock(place.stand.get()), now);
         }
-        match self.inspect() {
-            // The unit is the first resource.
-            Some(Event::Inspected(Err(why))) => agent.handle_fault(0, why),
-            Some(event) => agent.handle(event, now),
-            None => {}
+        if let Some(event) = self.inspect() {
+            agent.handle(event, now);
         }
     }
 
@@ -392,8 +388,9 @@ impl Server {
         if self.0.guard.get().is_none_or(|end| end <= now) {
             return Some(Event::Unguarded);
         }
+        // The unit is the first resource.
         (self.0.has_crashed.get() || self.unit().get() <= now)
-            .then(|| Event::Inspected(Err("it has failed".to_owned())))
+            .then(|| Event::Fault(0, "it has failed".to_owned()))
     }
 
     fn start(&self, step: Step, kill: Duration) {
