@@ -34,7 +34,6 @@ pub struct Agent {
     phase: Phase,
     /// When the current start or stop began.
     busy_since: Duration,
-    start_timeout: Option<Duration>,
     /// Whether a start has succeeded in this turn.
     has_run: bool,
     reset: Reset,
@@ -149,7 +148,6 @@ impl Agent {
             definition,
             phase: Phase::Idle,
             busy_since: Duration::ZERO,
-            start_timeout: None,
             has_run: false,
             reset: Reset::default(),
             silent_departure: AGENT_RESTARTED,
@@ -224,12 +222,6 @@ impl Agent {
     #[doc(hidden)] // For the program and its simulator.
     pub const fn set_first_since_boot(&mut self) {
         self.silent_departure = SILENT;
-    }
-
-    /// Sets the time after which a start counts as failed.
-    #[doc(hidden)] // For the program.
-    pub const fn set_start_timeout(&mut self, timeout: Option<Duration>) {
-        self.start_timeout = timeout;
     }
 
     /// Replaces the checks and policies, without stopping the service. Drop the outcome of a check
@@ -386,7 +378,8 @@ impl Agent {
     }
 
     fn limit_start(&mut self, now: Duration) {
-        let (Phase::Starting(step), Some(timeout)) = (&self.phase, self.start_timeout) else {
+        let (Phase::Starting(step), Some(timeout)) = (&self.phase, self.definition.start_timeout)
+        else {
             return;
         };
         if self.placement.is_paused() {
@@ -548,7 +541,7 @@ impl Agent {
     fn is_slow(&self, now: Duration) -> bool {
         let is_unlimited = match self.report.state {
             State::Starting => {
-                matches!(self.phase, Phase::Starting(_)) && self.start_timeout.is_none()
+                matches!(self.phase, Phase::Starting(_)) && self.definition.start_timeout.is_none()
             }
             state => state == State::Stopping,
         };

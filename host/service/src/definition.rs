@@ -14,6 +14,12 @@ use crate::{Address, Probe, durations};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Definition {
+    /// What this machine must pass to get the service. It may differ between machines.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ready_check: Option<Probe>,
+    /// After this time a start has failed. It may differ too.
+    #[serde(default, with = "durations::optional", skip_serializing_if = "Option::is_none")]
+    pub start_timeout: Option<Duration>,
     /// How long the lock outlives a dead machine; see [`Definition::ttl`].
     #[serde(default, with = "durations::optional", skip_serializing_if = "Option::is_none")]
     pub ttl: Option<Duration>,
@@ -118,14 +124,16 @@ impl Definition {
         })
     }
 
-    /// A checksum for comparing definitions. Device names may differ between machines, and so do
-    /// not count.
+    /// A checksum for comparing definitions. Device names, the ready check and the start timeout
+    /// may differ between machines, and so do not count.
     #[must_use]
     pub fn digest(&self) -> String {
         let shared = Self {
             ttl: Some(self.ttl()),
             restarts: Some(self.restarts()),
             interface: None,
+            ready_check: None,
+            start_timeout: None,
             watchdog: self.watchdog.as_ref().map(|_| PathBuf::new()),
             ..self.clone()
         };
@@ -165,6 +173,10 @@ impl Definition {
         let is_zero = |it: &Check| it.failures == 0 || it.interval.min(it.timeout).is_zero();
         let interfaces = self.interface.as_ref().map_or(1, |names| names.split(' ').count());
         let rules = [
+            (
+                self.start_timeout == Some(Duration::ZERO),
+                "start-timeout must be above zero; leave it out for no limit",
+            ),
             (self.failback.is_some() && self.prefer.is_none(), "failback needs prefer"),
             (self.user.is_some() && self.command().is_none(), "user needs a command"),
             (
@@ -331,6 +343,7 @@ mod tests {
             (json!({"resources": [unit], "ttl": "4s", "watchdog": "/w"}), "5s to 60s"),
             (json!({"resources": [address], "interface": "wan lan"}), "one for each"),
             (json!({"resources": [unit], "failback": "1s"}), "needs prefer"),
+            (json!({"resources": [unit], "start-timeout": "0"}), "above zero"),
         ] {
             let problem = parse(value).validate().unwrap_err();
             assert!(problem.contains(part), "{problem}");
@@ -346,6 +359,9 @@ mod tests {
         let usual = digest(json!({"resources": [unit, address]}));
         let same = json!({"resources": [unit, address], "interface": "eth1", "ttl": "2500ms"});
         assert_eq!(digest(same), usual);
+        let local =
+            json!({"resources": [unit, address], "ready-check": "true", "start-timeout": "9"});
+        assert_eq!(digest(local), usual);
         assert_ne!(digest(json!({"resources": [address, unit]})), usual);
         assert_ne!(digest(json!({"resources": [unit, address], "prefer": "a"})), usual);
     }

@@ -10,7 +10,7 @@ use coracle_store::lock::LONGEST_HOLD;
 use super::control::{self, Request};
 use super::first_start::{FirstStart, Outcome};
 use super::options::AddArguments;
-use super::site::{Site, Spec};
+use super::site::Site;
 use super::watchdog::Driver;
 use super::{connect, flaws, install, list, remove, suitable};
 use crate::cli::refuse;
@@ -33,9 +33,9 @@ enum Change {
 pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
     let site = Site::new(&arguments.name)?;
     let old = site.load_to_replace()?;
-    let given = arguments.spec();
-    let is_bare = given == Spec::default();
-    let spec = match &old {
+    let given = arguments.definition();
+    let is_bare = given == Definition::default();
+    let definition = match &old {
         _ if arguments.existing && !is_bare => {
             refuse("service", "--existing takes no other option".to_owned())
         }
@@ -44,20 +44,20 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
             let path = site.path();
             return Err(Error::other(format!("there is no valid {}", path.display())));
         }
-        _ if given.definition.resources.is_empty() => refuse("service", NO_RESOURCE.to_owned()),
+        _ if given.resources.is_empty() => refuse("service", NO_RESOURCE.to_owned()),
         _ => with_default_ttl(&site, given, old.as_ref())?,
     };
     // A file that was only copied here has passed no check, and owns no address.
     let was_added = !arguments.existing || site.lock_agent()?.is_none();
     let running = control::definition(&site)?;
-    let earlier = running.as_ref().or(old.as_ref().filter(|_| was_added).map(|it| &it.definition));
-    let known = suitable::check(&site, &spec, earlier)
+    let earlier = running.as_ref().or(old.as_ref().filter(|_| was_added));
+    let known = suitable::check(&site, &definition, earlier)
         .map_err(|why| Error::other(format!("{why}; nothing happened")))?;
-    if let Some(flaw) = flaws::of_ttl(&site, &spec.definition)? {
+    if let Some(flaw) = flaws::of_ttl(&site, &definition)? {
         complain(format_args!("warning: {flaw}"));
     }
     let name = &site.service;
-    let change = Change::find(&site, &spec, old.as_ref(), running.as_ref())?;
+    let change = Change::find(&site, &definition, old.as_ref(), running.as_ref())?;
     if let Change::Restart(part) = change
         && (known.is_in_maintenance || control::ask(&site, Request::IsInMaintenance)? == Some(true))
     {
@@ -70,10 +70,10 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
     if let (Change::Restart(part), Some(_)) = (change, &systemd) {
         complain(format_args!("note: {} gives {name} up to change {part}", site.machine));
     }
-    let is_new = earlier.is_none_or(|earlier| earlier.needs_restart(&spec.definition).is_some());
+    let is_new = earlier.is_none_or(|earlier| earlier.needs_restart(&definition).is_some());
     let watched_turns = is_new.then_some(known.last_token);
-    let start = FirstStart::new(&site, &spec.definition, known.is_established, watched_turns)?;
-    define(systemd.as_ref(), &site, &spec, change)?;
+    let start = FirstStart::new(&site, &definition, known.is_established, watched_turns)?;
+    define(systemd.as_ref(), &site, &definition, change)?;
     if systemd.is_none() && change != Change::Live {
         let path = site.path();
         let hint =
@@ -81,7 +81,8 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
         return Ok(give_done(&format_args!("{name}: defined in {}; {hint}", path.display())));
     }
     let earlier = if arguments.existing {
-        running.map(|definition| Spec { definition, ..spec.clone() })
+        let Definition { ready_check, start_timeout, .. } = definition.clone();
+        running.map(|running| Definition { ready_check, start_timeout, ..running })
     } else {
         old
     };
@@ -99,7 +100,7 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
     if let Outcome::Unsafe(why) = &outcome {
         return Err(start.abort(|| undo(systemd.as_ref(), &site, earlier.as_ref(), why))?);
     }
-    note_unguarded(&site, &spec.definition, &Summary::new(name, &view));
+    note_unguarded(&site, &definition, &Summary::new(name, &view));
     let description = list::describe(&mut client, name)?;
     Ok(match outcome {
         Outcome::Failed => failed(format_args!(
@@ -115,14 +116,12 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
 impl Change {
     fn find(
         site: &Site,
-        new: &Spec,
-        old: Option<&Spec>,
+        new: &Definition,
+        old: Option<&Definition>,
         running: Option<&Definition>,
     ) -> io::Result<Self> {
         Ok(match running {
-            Some(running) => {
-                running.needs_restart(&new.definition).map_or(Self::Live, Self::Restart)
-            }
+            Some(running) => running.needs_restart(new).map_or(Self::Live, Self::Restart),
             None if old == Some(new) || site.lock_agent()?.is_some() => Self::None,
             None => Self::Restart("the definition of an agent of an earlier version"),
         })
@@ -131,11 +130,15 @@ impl Change {
 
 /// Lengthens the default TTL to suit the cluster's timing and the watchdog, unless that alone would stop
 /// the service.
-fn with_default_ttl(site: &Site, mut spec: Spec, old: Option<&Spec>) -> io::Result<Spec> {
-    let (new, old) = (&spec.definition, old.map(|old| &old.definition));
+fn with_default_ttl(
+    site: &Site,
+    mut definition: Definition,
+    old: Option<&Definition>,
+) -> io::Result<Definition> {
+    let new = &definition;
     let mut suited = flaws::suited_ttl(site)?;
     if new.ttl.is_some() || old.is_some_and(|old| old.needs_restart(new).is_none()) {
-        return Ok(spec);
+        return Ok(definition);
     }
     let mut given = None;
     if let Some(device) = &new.watchdog {
@@ -146,9 +149,9 @@ fn with_default_ttl(site: &Site, mut spec: Spec, old: Option<&Spec>) -> io::Resu
     }
     let ttl = given.unwrap_or(suited.max(new.ttl()));
     if ttl != new.ttl() {
-        spec.definition.ttl = Some(ttl);
+        definition.ttl = Some(ttl);
     }
-    Ok(spec)
+    Ok(definition)
 }
 
 /// The TTL with which another machine has this definition. Agents publish only its digest.
@@ -167,27 +170,33 @@ fn ttl_elsewhere(site: &Site, definition: &Definition) -> Option<Duration> {
     })
 }
 
-fn define(systemd: Option<&Systemd>, site: &Site, spec: &Spec, change: Change) -> io::Result<()> {
+fn define(
+    systemd: Option<&Systemd>,
+    site: &Site,
+    definition: &Definition,
+    change: Change,
+) -> io::Result<()> {
     // An agent that systemd is about to restart would read the new file beside the old units.
-    let is_replaced = change == Change::None && site.load().ok().flatten().as_ref() != Some(spec);
+    let is_replaced =
+        change == Change::None && site.load().ok().flatten().as_ref() != Some(definition);
     if is_replaced || matches!(change, Change::Restart(_)) {
         // The old agent must stop what the old definition has started.
         systemd.iter().try_for_each(|systemd| install::stop_agent(systemd, site))?;
         site.require_no_agent()?;
     }
-    site.save(spec)?;
+    site.save(definition)?;
     if change == Change::Live {
         // An agent that has exited meanwhile reads the file at its next start.
         control::ask::<()>(site, Request::Reload)?;
     }
-    systemd.iter().try_for_each(|systemd| install::install(systemd, site, &spec.definition))
+    systemd.iter().try_for_each(|systemd| install::install(systemd, site, definition))
 }
 
 /// Stops a service that has turned out to be unsafe, and returns the error to report.
 fn undo(
     systemd: Option<&Systemd>,
     site: &Site,
-    old: Option<&Spec>,
+    old: Option<&Definition>,
     why: &str,
 ) -> io::Result<Error> {
     let name = &site.service;

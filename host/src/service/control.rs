@@ -18,7 +18,8 @@ use crate::system::threads::spawn;
 /// A question to an agent, or an order.
 #[derive(Clone, Copy, Deserialize, Serialize)]
 pub enum Request {
-    /// The [`Definition`] that it runs.
+    /// The [`Definition`] that it runs, without the ready check and the start timeout. The commands
+    /// of 0.1.3 refuse an answer with those.
     Definition,
     /// Whether the service runs here, under a valid lock.
     IsActive,

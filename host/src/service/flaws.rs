@@ -9,7 +9,7 @@ use coracle_service::{Definition, Probe};
 use coracle_store::lock::LONGEST_HOLD;
 
 use super::shell;
-use super::site::{Site, Spec};
+use super::site::Site;
 
 /// A TTL that lets the service outlast several elections: 10 s for `wan`, and 60 s for `quiet`.
 pub fn suited_ttl(site: &Site) -> io::Result<Duration> {
@@ -31,10 +31,10 @@ pub fn of_ttl(site: &Site, definition: &Definition) -> io::Result<Option<String>
 }
 
 /// Why a check can never pass, if so. It names no argument, which could be a secret.
-pub fn of_checks(spec: &Spec) -> io::Result<Option<String>> {
-    let may_be_mounted = spec.definition.units().any(|unit| unit.ends_with(".mount"));
-    let health = spec.definition.check.as_ref().map(|it| ("--check", &it.probe, may_be_mounted));
-    let ready = spec.ready_check.as_ref().map(|probe| ("--ready-check", probe, false));
+pub fn of_checks(definition: &Definition) -> io::Result<Option<String>> {
+    let may_be_mounted = definition.units().any(|unit| unit.ends_with(".mount"));
+    let health = definition.check.as_ref().map(|it| ("--check", &it.probe, may_be_mounted));
+    let ready = definition.ready_check.as_ref().map(|probe| ("--ready-check", probe, false));
     for (flag, probe, may_be_mounted) in health.into_iter().chain(ready) {
         let Probe::Command(script) = probe else { continue };
         if !succeeds(&["-n", "-c", script])? {

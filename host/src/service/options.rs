@@ -7,8 +7,6 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 use coracle_server::duration;
 use coracle_service::{Address, Check, Definition, Probe, Resource};
 
-use super::site::Spec;
-
 /// `coracle service add`.
 #[derive(Args)]
 pub struct AddArguments {
@@ -101,7 +99,7 @@ struct ResourcesByKind {
 
 impl AddArguments {
     /// The service that the options describe. It has not been validated.
-    pub fn spec(&self) -> Spec {
+    pub fn definition(&self) -> Definition {
         let check = self.check.clone().map(Check::new).map(|usual| Check {
             interval: self.check_interval.unwrap_or(usual.interval),
             timeout: self.check_timeout.unwrap_or(usual.timeout),
@@ -109,7 +107,9 @@ impl AddArguments {
             failures: self.check_failures.unwrap_or(usual.failures),
             probe: usual.probe,
         });
-        let definition = Definition {
+        Definition {
+            ready_check: self.ready_check.clone(),
+            start_timeout: self.start_timeout,
             ttl: self.ttl,
             prefer: self.prefer.clone(),
             failback: self.failback,
@@ -120,11 +120,6 @@ impl AddArguments {
             on_change: self.on_change.clone(),
             resources: self.resources.0.clone(),
             check,
-        };
-        Spec {
-            definition,
-            ready_check: self.ready_check.clone(),
-            start_timeout: self.start_timeout,
         }
     }
 }

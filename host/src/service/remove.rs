@@ -3,7 +3,7 @@
 use std::io::{self, Error};
 use std::process::ExitCode;
 
-use coracle_service::{State, View, changes};
+use coracle_service::{Definition, State, View, changes};
 
 use super::control::{self, Request};
 use super::site::{self, Site};
@@ -33,7 +33,7 @@ pub fn here(name: &str) -> io::Result<ExitCode> {
         )));
     }
     undefine(&site)?;
-    for unit in old.iter().flat_map(|old| old.definition.units()) {
+    for unit in old.iter().flat_map(Definition::units) {
         complain(format_args!(
             "warning: nothing keeps {unit} from starting here now; if another machine still runs \
              it, use `systemctl disable {unit}`"

@@ -19,12 +19,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use coracle_service::{Action, Agent, Details, Event, State, Step, View};
+use coracle_service::{Action, Agent, Definition, Details, Event, State, Step, View};
 use coracle_store::lock::{Place, now};
 
 use super::control::{self, Answer, Request};
 use super::install;
-use super::site::{self, Site, Spec};
+use super::site::{self, Site};
 use super::units::Units;
 use super::unkillable::Examiner;
 use super::watchdog::Watchdog;
@@ -48,9 +48,8 @@ pub fn run(name: &str, servers: &ServersArguments) -> io::Result<ExitCode> {
     let defined = site.require();
     let record = site.lock_agent()?;
     let record = record.ok_or_else(|| Error::other(format!("{name} has an agent already")))?;
-    let differs = |old: &Spec| {
-        !defined.as_ref().is_ok_and(|new| old.definition.needs_restart(&new.definition).is_none())
-    };
+    let differs =
+        |old: &Definition| !defined.as_ref().is_ok_and(|new| old.needs_restart(new).is_none());
     let Some(old) = site.unconfirmed()?.filter(differs) else {
         return run_agent(&site, defined?, record, servers, false).map(|()| ExitCode::SUCCESS);
     };
@@ -67,13 +66,13 @@ pub fn run(name: &str, servers: &ServersArguments) -> io::Result<ExitCode> {
 /// Runs an agent until a signal, or if it `only_stops`, until the service has stopped.
 fn run_agent(
     site: &Site,
-    spec: Spec,
+    definition: Definition,
     record: File,
     servers: &ServersArguments,
     only_stops: bool,
 ) -> io::Result<()> {
-    let (name, spec) = (&site.service, SharedSpec(Arc::new(Mutex::new(spec))));
-    let definition = spec.get().definition;
+    let (name, shared) =
+        (&site.service, SharedDefinition(Arc::new(Mutex::new(definition.clone()))));
     // An agent that was started by hand need not be the program that the units name.
     let systemd =
         Systemd::find(&site.config.path).filter(|_| env::var_os("NOTIFY_SOCKET").is_some());
@@ -86,16 +85,16 @@ fn run_agent(
     let (sender, inputs) = channel();
     let inbox = Inbox(sender);
     heed_signals(systemd, inbox.clone())?;
-    serve(site, spec.clone(), inbox.clone())?;
+    serve(site, shared.clone(), inbox.clone())?;
     logging::hurry();
     let watchdog =
         |path| Watchdog::new(path, definition.ttl(), &hold::own_directory(), &site.unique_name());
     let mut runner = Runner {
-        spec: spec.clone(),
+        definition: shared.clone(),
         flaws: Vec::new(),
         hook_failure: None,
-        announcer: Announcer::new(site, spec.clone(), inbox.clone())?,
-        readiness: Readiness::watch(site, &spec, units.clone(), &inbox)?,
+        announcer: Announcer::new(site, shared.clone(), inbox.clone())?,
+        readiness: Readiness::watch(site, &shared, units.clone(), &inbox)?,
         has_standby: false,
         details: Details::new(&definition),
         publisher: cluster.publisher()?,
@@ -117,13 +116,12 @@ fn run_agent(
         view_due: Instant::now() + FIRST_VIEW,
         may_feed: false,
     };
-    runner.agent.set_start_timeout(spec.get().start_timeout);
     if runner.queue.is_first {
         runner.agent.set_first_since_boot();
     }
-    readiness::watch_flaws(site.clone(), spec, units, examiner, &inbox)?;
+    readiness::watch_flaws(site.clone(), shared, units, examiner, &inbox)?;
     cluster.watch(definition.ttl(), inbox)?;
-    site.set_unconfirmed(Some(&runner.spec.get()))?;
+    site.set_unconfirmed(Some(&runner.definition.get()))?;
     if only_stops {
         runner.agent.handle(Event::Terminate, now());
     }
@@ -132,13 +130,15 @@ fn run_agent(
 }
 
 /// Answers this machine's commands, with the event loop's help.
-fn serve(site: &Site, spec: SharedSpec, inbox: Inbox) -> io::Result<()> {
+fn serve(site: &Site, definition: SharedDefinition, inbox: Inbox) -> io::Result<()> {
     let own = site.clone();
     control::serve(site, move |request| {
         let (reply, replied) = channel();
         inbox.send(match request {
             Request::Definition => {
-                return serde_json::to_value(spec.get().definition).map_err(|why| why.to_string());
+                let common =
+                    Definition { ready_check: None, start_timeout: None, ..definition.get() };
+                return serde_json::to_value(common).map_err(|why| why.to_string());
             }
             Request::IsActive => Input::IsActive(reply),
             Request::IsInMaintenance => Input::IsInMaintenance(reply),
@@ -173,7 +173,7 @@ fn heed_signals(systemd: Option<Systemd>, inbox: Inbox) -> io::Result<()> {
 /// An agent, and its connections to the machine and the cluster.
 struct Runner {
     agent: Agent,
-    spec: SharedSpec,
+    definition: SharedDefinition,
     inputs: Receiver<Input>,
     announcer: Announcer,
     publisher: Publisher,
@@ -221,7 +221,7 @@ enum Input {
     /// A request for whether it is in maintenance.
     IsInMaintenance(Sender<Answer>),
     /// A request to take this definition.
-    Reload(Box<Spec>, Sender<Answer>),
+    Reload(Box<Definition>, Sender<Answer>),
     /// The machine shuts down, and the service has not stopped in time.
     OutOfTime,
     /// The place has news.
@@ -230,15 +230,15 @@ enum Input {
 
 /// The current definition, which can change while the agent runs.
 #[derive(Clone)]
-struct SharedSpec(Arc<Mutex<Spec>>);
+struct SharedDefinition(Arc<Mutex<Definition>>);
 
-impl SharedSpec {
-    fn get(&self) -> Spec {
+impl SharedDefinition {
+    fn get(&self) -> Definition {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn replace(&self, spec: Spec) -> Spec {
-        std::mem::replace(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner), spec)
+    fn replace(&self, definition: Definition) -> Definition {
+        std::mem::replace(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner), definition)
     }
 }
 
@@ -348,8 +348,8 @@ impl Runner {
             Input::IsInMaintenance(reply) => {
                 let _sent = reply.send(Ok(self.agent.report().paused.into()));
             }
-            Input::Reload(spec, reply) => {
-                let _sent = reply.send(self.reload(*spec).map(Into::into));
+            Input::Reload(definition, reply) => {
+                let _sent = reply.send(self.reload(*definition).map(Into::into));
             }
             Input::OutOfTime => return Err(Error::other(OUT_OF_TIME)),
             Input::Outcome(..) | Input::Wake => {}
@@ -357,15 +357,13 @@ impl Runner {
         Ok(())
     }
 
-    fn reload(&mut self, spec: Spec) -> Result<(), String> {
-        if spec == self.spec.get() {
+    fn reload(&mut self, definition: Definition) -> Result<(), String> {
+        if definition == self.definition.get() {
             return Ok(());
         }
-        let definition = spec.definition.clone();
         self.agent.redefine(definition.clone(), now())?;
         self.resources.redefine(definition.clone());
-        self.agent.set_start_timeout(spec.start_timeout);
-        if self.spec.replace(spec).definition.on_change != definition.on_change {
+        if self.definition.replace(definition.clone()).on_change != definition.on_change {
             self.hook_failure = None;
         }
         self.update_details(|details| details.define(&definition));

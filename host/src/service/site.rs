@@ -5,13 +5,9 @@ use std::io::{self, Error, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use coracle_server::duration;
-use coracle_service::{Definition, Probe};
+use coracle_service::Definition;
 use rustix::process::geteuid;
-use serde::Deserialize;
-use toml::Spanned;
 
 use crate::hold;
 use crate::settings::config_file::{self, ConfigFile};
@@ -25,68 +21,6 @@ pub struct Site {
     pub service: String,
     pub machine: String,
     pub config: &'static ConfigFile,
-}
-
-/// The contents of a service's file.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Spec {
-    pub definition: Definition,
-    /// What this machine must pass to get the service. It may differ between machines.
-    pub ready_check: Option<Probe>,
-    /// After this time a start has failed. It may differ too.
-    pub start_timeout: Option<Duration>,
-}
-
-impl Spec {
-    fn parse(source: &Source<'_>) -> io::Result<Self> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "kebab-case")]
-        struct Local {
-            ready_check: Option<Spanned<Probe>>,
-            start_timeout: Option<Spanned<String>>,
-        }
-        let Local { ready_check, start_timeout } = source.parse()?;
-        // A definition refuses unknown keys. Errors must keep their line numbers.
-        let mut text = source.text.to_owned();
-        let values =
-            [ready_check.as_ref().map(Spanned::span), start_timeout.as_ref().map(Spanned::span)];
-        for value in values.into_iter().flatten() {
-            let entry = text[..value.start].rfind('\n').map_or(0, |end| end + 1)..value.end;
-            let blank = |byte| if byte == b'\n' { '\n' } else { ' ' };
-            text.replace_range(
-                entry.clone(),
-                &source.text[entry].bytes().map(blank).collect::<String>(),
-            );
-        }
-        let definition = Source { text: &text, ..*source }.parse()?;
-        let parse = |text: Spanned<String>| {
-            duration::parse_seconds(text.get_ref()).map_err(|why| source.error(text.span(), why))
-        };
-        Ok(Self {
-            definition,
-            ready_check: ready_check.map(Spanned::into_inner),
-            start_timeout: start_timeout.map(parse).transpose()?,
-        })
-    }
-
-    /// Checks that the parts fit together.
-    pub fn validate(&self) -> Result<(), String> {
-        if self.start_timeout.is_some_and(|timeout| timeout.is_zero()) {
-            return Err("start-timeout must be above zero; leave it out for no limit".to_owned());
-        }
-        self.definition.validate()
-    }
-
-    fn text(&self) -> Result<String, toml::ser::Error> {
-        let local = [
-            ("ready-check", self.ready_check.as_ref().map(Probe::to_string)),
-            ("start-timeout", self.start_timeout.map(duration::format)),
-        ];
-        let lines = local
-            .into_iter()
-            .filter_map(|(key, value)| Some(format!("{key} = {}\n", toml::Value::from(value?))));
-        Ok(lines.chain([toml::to_string(&self.definition)?]).collect())
-    }
 }
 
 impl Site {
@@ -108,7 +42,7 @@ impl Site {
     ///
     /// # Errors
     /// When it is invalid, or another user could have written it.
-    pub fn load(&self) -> io::Result<Option<Spec>> {
+    pub fn load(&self) -> io::Result<Option<Definition>> {
         let path = self.path();
         if !fs::exists(&path).map_err(|error| about(&path, &error))? {
             return Ok(None);
@@ -116,17 +50,17 @@ impl Site {
         [self.config.directory(), &self.directory(), &path]
             .into_iter()
             .try_for_each(check_trust)?;
-        let spec = Spec::parse(&Source { path: &path, text: &files::read(&path)? })?;
+        let definition: Definition = Source { path: &path, text: &files::read(&path)? }.parse()?;
         let named = |why| Error::other(format!("{}: {why}", path.display()));
-        spec.validate().map_err(named)?;
-        Ok(Some(spec))
+        definition.validate().map_err(named)?;
+        Ok(Some(definition))
     }
 
     /// Reads the definition of a service that must exist.
     ///
     /// # Errors
     /// Those of [`load`](Self::load), or when there is none.
-    pub fn require(&self) -> io::Result<Spec> {
+    pub fn require(&self) -> io::Result<Definition> {
         self.load()?.ok_or_else(|| {
             let path = self.path();
             Error::other(format!("there is no {}: see `coracle service add`", path.display()))
@@ -137,7 +71,7 @@ impl Site {
     ///
     /// # Errors
     /// When this user may not read it.
-    pub fn load_to_replace(&self) -> io::Result<Option<Spec>> {
+    pub fn load_to_replace(&self) -> io::Result<Option<Definition>> {
         match self.load() {
             Err(why) if why.kind() != ErrorKind::PermissionDenied => {
                 complain(format_args!("warning: {why}"));
@@ -151,8 +85,8 @@ impl Site {
     ///
     /// # Errors
     /// When that fails.
-    pub fn save(&self, spec: &Spec) -> io::Result<()> {
-        let text = spec.text().map_err(Error::other)?;
+    pub fn save(&self, definition: &Definition) -> io::Result<()> {
+        let text = toml::to_string(definition).map_err(Error::other)?;
         hold::prepare(&self.directory()).map_err(|error| about(&self.directory(), &error))?;
         files::replace(&self.path(), &text, 0o600, None).map(drop)
     }
@@ -162,12 +96,16 @@ impl Site {
     ///
     /// # Errors
     /// When that fails.
-    pub fn set_unconfirmed(&self, spec: Option<&Spec>) -> io::Result<()> {
+    pub fn set_unconfirmed(&self, definition: Option<&Definition>) -> io::Result<()> {
         let path = self.runtime_file("unconfirmed");
-        match spec.filter(|spec| spec.definition.watchdog.is_some()) {
-            Some(spec) => {
-                files::replace(&path, &spec.text().map_err(Error::other)?, 0o600, None).map(drop)
-            }
+        match definition.filter(|definition| definition.watchdog.is_some()) {
+            Some(definition) => files::replace(
+                &path,
+                &toml::to_string(definition).map_err(Error::other)?,
+                0o600,
+                None,
+            )
+            .map(drop),
             None => delete(&path),
         }
     }
@@ -176,11 +114,11 @@ impl Site {
     ///
     /// # Errors
     /// When it cannot be read.
-    pub fn unconfirmed(&self) -> io::Result<Option<Spec>> {
+    pub fn unconfirmed(&self) -> io::Result<Option<Definition>> {
         let path = self.runtime_file("unconfirmed");
         match files::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            text => Spec::parse(&Source { path: &path, text: &text? }).map(Some),
+            text => Source { path: &path, text: &text? }.parse().map(Some),
         }
     }
 
@@ -315,4 +253,51 @@ fn check_trust(path: &Path) -> io::Result<()> {
          and chmod go-w",
         path.display()
     )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// As 0.1.3 has written it. Never edit it.
+    const STORED: &str = r#"ready-check = 'true "x"'
+start-timeout = "1800s"
+ttl = "2.5s"
+prefer = "a"
+failback = "0us"
+restarts = 2
+on-change = "true"
+
+[[resources]]
+command = ["/bin/sleep", "100"]
+
+[check]
+probe = "tcp://127.0.0.1:47312"
+interval = "500us"
+timeout = "1.001ms"
+start-period = "90s"
+failures = 3
+"#;
+
+    fn parse(text: &str) -> io::Result<Definition> {
+        Source { path: Path::new("shop.toml"), text }.parse()
+    }
+
+    #[test]
+    fn a_stored_definition_keeps_its_text_and_its_digest() {
+        let definition = parse(STORED).unwrap();
+        assert_eq!(definition.digest(), "6b927e7c");
+        assert_eq!(toml::to_string(&definition).unwrap(), STORED);
+    }
+
+    #[test]
+    fn a_mistake_is_named_with_its_line() {
+        for (right, wrong, why) in [
+            ("1800s", "soon", "shop.toml:2: \"soon\" is not a duration"),
+            ("ready-check", "ready_check", "shop.toml:1: unknown key `ready_check`; did you mean"),
+        ] {
+            let error = parse(&STORED.replace(right, wrong)).unwrap_err().to_string();
+            assert!(error.starts_with(why), "{error}");
+        }
+    }
 }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use coracle_service::{Definition, Details, ServiceStatus, Standing, State};
 
-use super::site::{self, Site, Spec};
+use super::site::{self, Site};
 use super::units::Units;
 use super::unkillable::Examiner;
 use super::watchdog::Driver;
@@ -27,9 +27,8 @@ pub struct Known {
 }
 
 /// Checks a service that is to replace `old` on this machine.
-pub fn check(site: &Site, spec: &Spec, old: Option<&Definition>) -> io::Result<Known> {
-    let definition = &spec.definition;
-    spec.validate().map_err(Error::other)?;
+pub fn check(site: &Site, definition: &Definition, old: Option<&Definition>) -> io::Result<Known> {
+    definition.validate().map_err(Error::other)?;
     if let Some(prefer) = &definition.prefer {
         site.config.machine(prefer).map_err(Error::other)?;
     }
@@ -58,7 +57,7 @@ pub fn check(site: &Site, spec: &Spec, old: Option<&Definition>) -> io::Result<K
         }
         account.check_program(program.as_ref()).map_err(named)?;
     }
-    flaws::of_checks(spec)?.map_or(Ok(()), |why| Err(Error::other(why)))?;
+    flaws::of_checks(definition)?.map_or(Ok(()), |why| Err(Error::other(why)))?;
     let mut known = check_cluster(site, definition)?;
     // An agent may have read a file that was edited, but cannot run it without its drop-ins.
     known.is_established |=
@@ -105,7 +104,7 @@ fn check_cluster(site: &Site, definition: &Definition) -> io::Result<Known> {
 /// Two agents would stop each other's resources.
 fn check_machine(site: &Site, definition: &Definition) -> io::Result<()> {
     for other in site.others()? {
-        let Some(theirs) = other.load()?.map(|it| it.definition) else { continue };
+        let Some(theirs) = other.load()? else { continue };
         let mut shared = definition.resources.iter().filter(|own| {
             !matches!(own, coracle_service::Resource::Command(_))
                 && theirs.resources.iter().any(|it| it.collides(own))

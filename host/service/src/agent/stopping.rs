@@ -87,7 +87,9 @@ impl Agent {
     pub(super) fn retry_stop(&mut self, stop: Stop, now: Duration) {
         let has_lapsed = self.lapse(now).is_some();
         if let Some(since) = stop.starting_since {
-            if has_lapsed || since + self.start_timeout.unwrap_or(REPEATED_START_LIMIT) <= now {
+            if has_lapsed
+                || since + self.definition.start_timeout.unwrap_or(REPEATED_START_LIMIT) <= now
+            {
                 self.end_repeated_start(stop, now);
             }
             return;

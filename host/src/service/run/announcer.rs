@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use coracle_service::{Health, Report, State, View};
 
-use super::{Inbox, Input, SharedSpec, say, spawn};
+use super::{Inbox, Input, SharedDefinition, say, spawn};
 use crate::os::thread::JoinHandle;
 use crate::service::shell;
 use crate::service::site::Site;
@@ -44,13 +44,13 @@ struct Change {
 }
 
 impl Announcer {
-    pub fn new(site: &Site, spec: SharedSpec, inbox: Inbox) -> io::Result<Self> {
+    pub fn new(site: &Site, shared: SharedDefinition, inbox: Inbox) -> io::Result<Self> {
         let (hooks, changes) = sync_channel::<Change>(MAX_HOOKS);
         let cause = Arc::new(Mutex::new(String::new()));
         let (Site { service, machine, .. }, latest) = (site.clone(), Arc::clone(&cause));
         let thread = spawn("hook", move || {
             for mut change in changes {
-                let Some(hook) = spec.get().definition.on_change else { continue };
+                let Some(hook) = shared.get().on_change else { continue };
                 if let Some(at) = change.arrival {
                     thread::sleep(CAUSE_DELAY.saturating_sub(at.elapsed()));
                     change.reason = defused(&latest.lock().unwrap_or_else(PoisonError::into_inner));

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use coracle_service::{Check, Definition, Details, Probe, READY_CHECK};
 
-use super::{Inbox, Input, SharedSpec, spawn};
-use crate::service::site::{Site, Spec};
+use super::{Inbox, Input, SharedDefinition, spawn};
+use crate::service::site::Site;
 use crate::service::units::Units;
 use crate::service::unkillable::Examiner;
 use crate::service::{check, flaws, interfaces};
@@ -36,11 +36,11 @@ impl Readiness {
     /// Examines the machine, and starts threads that send later findings.
     pub fn watch(
         site: &Site,
-        spec: &SharedSpec,
+        shared: &SharedDefinition,
         units: Option<Arc<Units>>,
         inbox: &Inbox,
     ) -> io::Result<Self> {
-        let (definition, mut readiness) = (spec.get().definition, Self::default());
+        let (definition, mut readiness) = (shared.get(), Self::default());
         readiness.take(Finding::Network(network_problem(&definition)?));
         readiness.grace = definition.ttl() * 2 / 5;
         if definition.addresses().next().is_some() {
@@ -52,12 +52,12 @@ impl Readiness {
             let find = move || units.obstacle().map(Finding::Units);
             repeat(UNIT_INTERVAL, inbox, move || find().map(Input::Finding))?;
         }
-        if spec.get().ready_check.is_some() {
+        if shared.get().ready_check.is_some() {
             readiness.check = Some((format!("{READY_CHECK} has not passed yet"), STANDBY_FAILURES));
         }
-        let (service, spec) = (site.service.clone(), spec.clone());
+        let (service, shared) = (site.service.clone(), shared.clone());
         repeat(CHECK_INTERVAL, inbox, move || {
-            let outcome = spec.get().ready_check.map(|it| check::run(&service, &ready_check(it)));
+            let outcome = shared.get().ready_check.map(|it| check::run(&service, &ready_check(it)));
             let why = outcome.and_then(Result::err);
             let problem = why.map(|why| format!("{READY_CHECK} has failed: {why}"));
             Ok(Input::Finding(Finding::Check(problem)))
@@ -101,15 +101,15 @@ impl Readiness {
 /// Starts a thread that sends the flaws of the definition, and the service that it follows.
 pub fn watch_flaws(
     site: Site,
-    shared: SharedSpec,
+    shared: SharedDefinition,
     units: Option<Arc<Units>>,
     examiner: Examiner,
     inbox: &Inbox,
 ) -> io::Result<()> {
     let (mut lasting, mut examined, mut rounds) = (Vec::new(), None, 0);
     repeat(CHECK_INTERVAL, inbox, move || {
-        let spec = shared.get();
-        let is_new = examined.replace(spec.clone()).as_ref() != Some(&spec);
+        let definition = shared.get();
+        let is_new = examined.replace(definition.clone()).as_ref() != Some(&definition);
         rounds = if is_new { 0 } else { (rounds + 1) % LASTING_ROUNDS };
         if rounds % FLAW_ROUNDS != 0 {
             return Ok(Input::Wake);
@@ -117,9 +117,9 @@ pub fn watch_flaws(
         if rounds == 0 {
             let all = [
                 units.as_ref().map(|units| units.misordered(&[])).transpose()?.flatten(),
-                flaws::of_ttl(&site, &spec.definition)?,
-                flaws::of_checks(&spec)?,
-                interfaces::misplaced(&interfaces::all()?, &spec.definition),
+                flaws::of_ttl(&site, &definition)?,
+                flaws::of_checks(&definition)?,
+                interfaces::misplaced(&interfaces::all()?, &definition),
             ];
             lasting = all.into_iter().flatten().collect();
         }
@@ -129,20 +129,20 @@ pub fn watch_flaws(
         };
         let flaws =
             lasting.iter().cloned().chain(examiner.declared_flaw()?.or_else(seen)).collect();
-        Ok(Input::Flaws { flaws, follows: followed(&site, &spec)? })
+        Ok(Input::Flaws { flaws, follows: followed(&site, &definition)? })
     })
 }
 
 /// The other service of this machine that the ready check names, or one of whose resources it names.
-fn followed(site: &Site, spec: &Spec) -> io::Result<Option<String>> {
-    let Some(Probe::Command(script)) = &spec.ready_check else { return Ok(None) };
+fn followed(site: &Site, definition: &Definition) -> io::Result<Option<String>> {
+    let Some(Probe::Command(script)) = &definition.ready_check else { return Ok(None) };
     let is_named = |name: &str| {
         let mut words = script.split(|it: char| it.is_whitespace() || "'\";&|()".contains(it));
         words.any(|word| word == name || Some(word) == name.strip_suffix(".service"))
     };
     let followed = site.others()?.into_iter().find(|other| {
         // Its own agent reports a definition that is unreadable.
-        let theirs = other.load().ok().flatten().map(|it| Details::new(&it.definition).resources);
+        let theirs = other.load().ok().flatten().map(|it| Details::new(&it).resources);
         is_named(&other.service) || theirs.iter().flatten().any(|it| is_named(it))
     });
     Ok(followed.map(|other| other.service))

@@ -81,8 +81,8 @@ impl Resources {
         let mut movable: Vec<_> = definition.addresses().map(|it| it.ip()).collect();
         for other in site.others()? {
             // Its own agent reports a definition that is unreadable.
-            let Ok(Some(spec)) = other.load() else { continue };
-            movable.extend(spec.definition.addresses().map(|it| it.ip()));
+            let Ok(Some(definition)) = other.load() else { continue };
+            movable.extend(definition.addresses().map(|it| it.ip()));
         }
         let systemd = Systemd::find(&site.config.path).filter(|_| definition.watchdog.is_some());
         Ok(Self {

@@ -185,7 +185,7 @@ fn an_agent_that_is_told_to_exit_in_doubt_resets_nothing_unannounced() {
 fn a_start_that_hangs_is_given_up_only_at_its_limit() {
     for timeout in [None, Some(Duration::from_secs(300))] {
         let mut bench = Bench::standby(json!({"restarts": 0}));
-        bench.agent.set_start_timeout(timeout);
+        bench.agent.definition.start_timeout = timeout;
         bench.renew();
         assert_eq!(bench.next(), Some(Start(Guard)));
         bench.handle(Event::Done(Ok(())));
