@@ -219,7 +219,6 @@ impl Agent {
     }
 
     /// Says that no earlier agent has run since the machine booted.
-    #[doc(hidden)] // For the program and its simulator.
     pub const fn set_first_since_boot(&mut self) {
         self.silent_departure = SILENT;
     }

@@ -57,7 +57,6 @@ impl Deadlines {
     }
 
     /// The time after a feed within which a watchdog must fire, while a service with this TTL is active.
-    #[doc(hidden)] // For the program.
     #[must_use]
     pub fn watchdog_seconds(ttl: Duration) -> u32 {
         let seconds = ((ttl / 100 * 98).saturating_sub(LATENESS + SLACK) / 4).as_secs();

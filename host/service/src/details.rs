@@ -9,7 +9,6 @@ use crate::{Definition, Report};
 /// One machine's facts for operators. No decision about placement depends on them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Details {
     /// The digest of its definition, which shows whether these details belong to its report.
     pub digest: String,
@@ -18,7 +17,6 @@ pub struct Details {
     /// Flaws that do not keep the service from running.
     pub warnings: Vec<String>,
     /// A container of the service that runs, or has lately run, there without the lock.
-    #[doc(hidden)] // For the program.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stray: Option<String>,
     /// The service that this one follows, because its ready check names that one.

@@ -1,5 +1,7 @@
 //! The decisions of `coracle service`: when a machine starts, restarts and hands over a service.
 //!
+//! This crate is internal to the `coracle` program, and any release may change its API.
+//!
 //! Each machine runs one [`Agent`] per [`Definition`]. Safety rests on the service's lock and its
 //! [`Deadlines`] alone. The [`View`] of the store only guides placement, and may be stale.
 #![forbid(unsafe_code)]

@@ -15,7 +15,6 @@ use crate::{Health, ServiceStatus, State, lock_name};
 
 /// A cluster and its services. `Display` prints it as `coracle health` does, and serde as `--json`.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Overview {
     /// The cluster. Its verdict and problems include the services'.
     #[serde(flatten)]
@@ -80,7 +79,6 @@ impl Overview {
 
     /// Why the cluster or another service forbids a reset of this machine now, if it does. Of two
     /// machines that are stuck with different services, the one whose name comes first goes first.
-    #[doc(hidden)] // For the program and its simulator.
     #[must_use]
     pub fn why_not_to_reset(&self, machine: &str) -> Option<&'static str> {
         let services = self.services.as_ref().filter(|_| self.why_indispensable(machine).is_none());

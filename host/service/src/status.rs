@@ -15,7 +15,6 @@ use crate::{Details, Health, PREFIX, Report, Standing, State, Summary, View};
 /// The state of a service, with its warnings. `Display` prints it as `coracle service list` does, and
 /// serde as `--json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct ServiceStatus {
     /// Where it runs, and the state of each machine.
     #[serde(flatten)]
@@ -32,7 +31,6 @@ pub struct ServiceStatus {
     pub reset_at: Option<u64>,
     /// The token of its latest turn; zero if it had none.
     #[serde(skip)]
-    #[doc(hidden)] // For the program.
     pub last_token: u64,
     /// The report of the machine that has the service, or else an empty one.
     #[serde(skip)]
