@@ -162,12 +162,7 @@ pub fn run(arguments: &ServiceArguments) -> ExitCode {
 fn active(name: &str) -> ExitCode {
     let asked = Site::new(name).and_then(|site| {
         site.require()?;
-        match control::ask(&site, Request::IsActive)? {
-            None if site.lock_agent()?.is_none() => Err(io::Error::other(format!(
-                "the agent of {name} is of an earlier version: restart it"
-            ))),
-            answer => Ok(answer == Some(true)),
-        }
+        Ok(control::ask(&site, Request::IsActive)? == Some(true))
     });
     match asked {
         Ok(is_active) => ExitCode::from(u8::from(!is_active)),

@@ -24,7 +24,7 @@ pub struct ServiceStatus {
     pub recent_failovers: usize,
     /// Flaws that do not keep it from running.
     pub warnings: Vec<String>,
-    /// Its units and addresses on any machine. Agents of version 0.1.0 do not report them.
+    /// Its units and addresses on any machine.
     pub resources: BTreeSet<String>,
     /// When the machine on which it is stuck is going to be reset, in seconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]

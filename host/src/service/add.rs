@@ -21,7 +21,7 @@ use crate::text::print::{complain, failed, give_done};
 /// What a new definition means for this machine's agent.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Change {
-    /// There is no agent, or one of an earlier version with the same definition.
+    /// No agent answers.
     None,
     /// The agent applies it while the service runs.
     Live,
@@ -33,20 +33,7 @@ enum Change {
 pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
     let site = Site::new(&arguments.name)?;
     let old = site.load_to_replace()?;
-    let given = arguments.definition();
-    let is_bare = given == Definition::default();
-    let definition = match &old {
-        _ if arguments.existing && !is_bare => {
-            refuse("service", "--existing takes no other option".to_owned())
-        }
-        Some(old) if arguments.existing => old.clone(),
-        None if arguments.existing => {
-            let path = site.path();
-            return Err(Error::other(format!("there is no valid {}", path.display())));
-        }
-        _ if given.resources.is_empty() => refuse("service", NO_RESOURCE.to_owned()),
-        _ => with_default_ttl(&site, given, old.as_ref())?,
-    };
+    let definition = wanted(&site, arguments, old.as_ref())?;
     // A file that was only copied here has passed no check, and owns no address.
     let was_added = !arguments.existing || site.lock_agent()?.is_none();
     let running = control::definition(&site)?;
@@ -57,7 +44,9 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
         complain(format_args!("warning: {flaw}"));
     }
     let name = &site.service;
-    let change = Change::find(&site, &definition, old.as_ref(), running.as_ref())?;
+    let change = running.as_ref().map_or(Change::None, |running| {
+        running.needs_restart(&definition).map_or(Change::Live, Change::Restart)
+    });
     if let Change::Restart(part) = change
         && (known.is_in_maintenance || control::ask(&site, Request::IsInMaintenance)? == Some(true))
     {
@@ -113,19 +102,26 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
     })
 }
 
-impl Change {
-    fn find(
-        site: &Site,
-        new: &Definition,
-        old: Option<&Definition>,
-        running: Option<&Definition>,
-    ) -> io::Result<Self> {
-        Ok(match running {
-            Some(running) => running.needs_restart(new).map_or(Self::Live, Self::Restart),
-            None if old == Some(new) || site.lock_agent()?.is_some() => Self::None,
-            None => Self::Restart("the definition of an agent of an earlier version"),
-        })
-    }
+/// The definition that the arguments ask for.
+fn wanted(
+    site: &Site,
+    arguments: &AddArguments,
+    old: Option<&Definition>,
+) -> io::Result<Definition> {
+    let given = arguments.definition();
+    let is_bare = given == Definition::default();
+    Ok(match old {
+        _ if arguments.existing && !is_bare => {
+            refuse("service", "--existing takes no other option".to_owned())
+        }
+        Some(old) if arguments.existing => old.clone(),
+        None if arguments.existing => {
+            let path = site.path();
+            return Err(Error::other(format!("there is no valid {}", path.display())));
+        }
+        _ if given.resources.is_empty() => refuse("service", NO_RESOURCE.to_owned()),
+        _ => with_default_ttl(site, given, old)?,
+    })
 }
 
 /// Lengthens the default TTL to suit the cluster's timing and the watchdog, unless that alone would stop

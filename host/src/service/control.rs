@@ -32,7 +32,7 @@ pub enum Request {
 /// What the agent says, or why it cannot.
 pub type Answer = Result<Value, String>;
 
-/// The definition that the agent runs. `None` if there is no agent, or one of an earlier version.
+/// The definition that the agent runs. `None` if no agent listens.
 pub fn definition(site: &Site) -> io::Result<Option<Definition>> {
     ask(site, Request::Definition)
 }

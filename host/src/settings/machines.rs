@@ -91,10 +91,8 @@ impl Registry {
     /// # Errors
     /// If the cluster does not answer, or the value is not understood.
     pub fn read(client: &mut Client) -> io::Result<Self> {
-        let found = match client.read_at(KEY, 0) {
-            Ok(Some(found)) => found,
-            Ok(None) | Err(StoreError::Unsupported) => return Ok(Self::default()),
-            Err(error) => return Err(io::Error::other(error)),
+        let Some(found) = client.read_at(KEY, 0).map_err(io::Error::other)? else {
+            return Ok(Self::default());
         };
         Ok(Self { version: Some(found.version), ..Self::parse(&found.value)? })
     }

@@ -132,6 +132,7 @@ fn store_limits(client: &mut Client) -> io::Result<(Capacity, u64)> {
     let fail = |why| io::Error::other(format!("cannot read the cluster's store limits: {why}"));
     let usage = client.usage().map_err(fail)?;
     let own = match resources(client) {
+        // A microcontroller has no such options.
         Err(StoreError::Unsupported) => Capacity { keys: STORE_KEYS, bytes: STORE_BYTES },
         resources => resources.map_err(fail)?.configured,
     };

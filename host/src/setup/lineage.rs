@@ -58,8 +58,8 @@ impl Lineage {
         self.reached.0 >= DISTANT
     }
 
-    /// Whether only its versions show that it has ancestors. A node of version 0.1.2 does not tell them,
-    /// and neither does one that has only just joined without an invitation.
+    /// Whether only its versions show that it has ancestors. A node that has only just joined
+    /// without an invitation does not know them.
     fn is_unrecorded(&self) -> bool {
         self.is_renewed() && self.ancestors.is_empty()
     }

@@ -79,5 +79,4 @@ fn exchange<const REQUEST: Opcode>(device: &File, seconds: u32) -> io::Result<u3
 
 const WDIOC_SETTIMEOUT: Opcode = opcode::read_write::<c_int>(b'W', 6);
 const WDIOC_GETTIMEOUT: Opcode = opcode::read::<c_int>(b'W', 7);
-const BUSY: &str =
-    "another program has it open, such as systemd or the agent of an earlier version";
+const BUSY: &str = "another program has it open, such as systemd";

@@ -14,7 +14,7 @@ pub struct Invitation {
     pub servers: Vec<SocketAddr>,
     /// The options in [`SHARED`] that are set, and their values.
     pub options: Vec<(String, String)>,
-    /// The epochs that the cluster descends from. They follow the rest, where 0.1.1 ignores them.
+    /// The epochs that the cluster descends from. They follow the rest, in 8 bytes each.
     #[serde(skip)]
     pub ancestors: Vec<Epoch>,
 }
