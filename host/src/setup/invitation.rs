@@ -20,7 +20,7 @@ use crate::system::files;
 use crate::system::platform::Terminal;
 use crate::text::print::{complain, print};
 pub(super) use word::Invitation;
-use word::{DAMAGED, MISSING, SHARED};
+use word::{DecodeError, SHARED};
 
 /// `coracle invite`.
 ///
@@ -135,7 +135,9 @@ impl Invitation {
             let is_over = os::stdin().read_line(&mut line)? == 0
                 || line.trim().is_empty() && !text.trim().is_empty();
             text.push_str(&line);
-            if is_over || !matches!(Self::decode(&text), Err(MISSING | DAMAGED)) {
+            if is_over
+                || !matches!(Self::decode(&text), Err(DecodeError::Missing | DecodeError::Damaged))
+            {
                 writeln!(os::stderr())?;
                 return Ok(text);
             }

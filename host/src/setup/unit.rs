@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 use std::{env, io};
 
-use coracle::{Condition, Part};
+use coracle::{Condition, Part, Status};
 use coracle_server::address::{any_address, look_up_servers, server};
 use coracle_server::{MemberList, Session};
 
@@ -187,9 +187,11 @@ fn await_membership(
     let mut all = own.with_servers(&servers)?;
     let (started, mut is_told) = (Instant::now(), false);
     loop {
-        let why = match membership(&mut own, &mut all) {
-            Ok(list) => return Ok(list),
-            Err(why) => why,
+        let status = own.status(0).ok();
+        let why = match status.as_ref().map(|status| membership(status, &mut all)) {
+            Some(Ok(list)) => return Ok(list),
+            Some(Err(why)) => why,
+            None => "it does not answer".to_owned(),
         };
         let state = systemd.control(&["show", "--value", "--property=ActiveState", UNIT])?;
         if state == "failed" || state == "inactive" {
@@ -197,13 +199,13 @@ fn await_membership(
         }
         if started.elapsed() >= timeout {
             let is_routed = servers.iter().any(|it| address::is_remote(it.address));
-            let hint = if why != SILENT && is_routed && file.option("listen").is_none() {
+            let hint = if status.is_some() && is_routed && file.option("listen").is_none() {
                 format!(
                     ". If this machine is behind NAT, the others cannot reach that address: set it up anew \
                      with `coracle join --replace` and its public --address. {}",
                     start_over(file)
                 )
-            } else if why == SILENT {
+            } else if status.is_none() {
                 ". If the file has changed since the node started, run `systemctl restart coracle`"
                     .to_owned()
             } else {
@@ -223,8 +225,7 @@ fn await_membership(
 }
 
 /// The member list once the node has its final role in it, or else what is missing.
-fn membership(own: &mut Session, all: &mut Session) -> Result<MemberList, String> {
-    let status = own.status(0).map_err(|_| SILENT)?;
+fn membership(status: &Status, all: &mut Session) -> Result<MemberList, String> {
     if status.condition != Condition::Ready {
         return Err(format!("it is {}", status.condition));
     }
@@ -244,7 +245,6 @@ fn stopped(file: &ConfigFile) -> io::Error {
     ))
 }
 
-const SILENT: &str = "it does not answer";
 const UNIT: &str = "coracle.service";
 const PACKAGED: &str = "/usr/lib/systemd/system/coracle.service";
 const TEXT: &str = include_str!("../../package/coracle.service");

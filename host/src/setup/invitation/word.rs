@@ -1,7 +1,7 @@
 //! The encoding of an invitation as one word.
 
-use std::io;
 use std::net::SocketAddr;
+use std::{fmt, io};
 
 use coracle::Epoch;
 use data_encoding::BASE64URL_NOPAD;
@@ -29,11 +29,11 @@ impl Invitation {
 
     /// Finds an invitation in pasted text, even if it is quoted or wrapped. Errors never repeat the
     /// text.
-    pub fn decode(text: &str) -> Result<Self, &'static str> {
+    pub fn decode(text: &str) -> Result<Self, DecodeError> {
         let Some((_, rest)) = text.rsplit_once(PREFIX) else {
             let mut versions = text.split("coracle").skip(1).filter_map(|it| it.split_once('-'));
             let is_later = versions.any(|(version, _)| version.parse::<u8>().is_ok());
-            return Err(if is_later { LATER } else { MISSING });
+            return Err(if is_later { DecodeError::Later } else { DecodeError::Missing });
         };
         let is_digit = |it: char| it.is_ascii_alphanumeric() || "-_".contains(it);
         let mut digits = String::new();
@@ -43,7 +43,7 @@ impl Invitation {
                 return Ok(invitation);
             }
         }
-        Err(DAMAGED)
+        Err(DecodeError::Damaged)
     }
 
     fn from_digits(digits: &str) -> Option<Self> {
@@ -59,14 +59,36 @@ impl Invitation {
     }
 }
 
+/// Why a text gives no invitation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DecodeError {
+    Missing,
+    /// It has a later version of the format.
+    Later,
+    Damaged,
+}
+
+impl fmt::Display for DecodeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Missing => {
+                "that is not an invitation, which starts with coracle1-: `coracle invite` prints \
+                 one on any member"
+            }
+            Self::Later => {
+                "the invitation is from a later version of coracle: upgrade this machine"
+            }
+            Self::Damaged => "the invitation is incomplete or mistyped: copy all of it again",
+        })
+    }
+}
+
+impl std::error::Error for DecodeError {}
+
 /// The options that must be the same on all machines.
 pub const SHARED: [&str; 3] = ["profile", "heartbeat", "election"];
 /// The digit is the version of the format.
 const PREFIX: &str = "coracle1-";
-pub const MISSING: &str = "that is not an invitation, which starts with coracle1-: `coracle invite` \
-    prints one on any member";
-const LATER: &str = "the invitation is from a later version of coracle: upgrade this machine";
-pub const DAMAGED: &str = "the invitation is incomplete or mistyped: copy all of it again";
 
 #[cfg(test)]
 mod tests {
@@ -113,19 +135,19 @@ mod tests {
     fn a_cut_or_mistyped_invitation_is_refused() {
         for at in PREFIX.len()..FROZEN.len() {
             let (start, end) = FROZEN.split_at(at);
-            assert_eq!(Invitation::decode(start).err(), Some(DAMAGED), "{at}");
+            assert_eq!(Invitation::decode(start).err(), Some(DecodeError::Damaged), "{at}");
             let other = if end.starts_with('x') { 'y' } else { 'x' };
             let mistyped = format!("{start}{other}{}", &end[1..]);
-            assert_eq!(Invitation::decode(&mistyped).err(), Some(DAMAGED), "{at}");
+            assert_eq!(Invitation::decode(&mistyped).err(), Some(DecodeError::Damaged), "{at}");
         }
-        assert_eq!(Invitation::decode("member 0f0f").err(), Some(MISSING));
-        assert_eq!(Invitation::decode("coracle2-AAAA").err(), Some(LATER));
+        assert_eq!(Invitation::decode("member 0f0f").err(), Some(DecodeError::Missing));
+        assert_eq!(Invitation::decode("coracle2-AAAA").err(), Some(DecodeError::Later));
     }
 
     #[test]
     fn an_invitation_sets_only_the_timing() {
         let options = vec![("http-token-file".into(), "/etc/shadow".into())];
         let text = Invitation { options, ..sample() }.encode().unwrap();
-        assert_eq!(Invitation::decode(&text).err(), Some(DAMAGED));
+        assert_eq!(Invitation::decode(&text).err(), Some(DecodeError::Damaged));
     }
 }
