@@ -2,18 +2,18 @@
 
 pub mod manual;
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::error::{ContextKind, ErrorKind};
-use clap::{Arg, CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, Parser, Subcommand};
 use log::LevelFilter;
 
 use crate::bench::{BenchArguments, FloorArguments};
 #[cfg(unix)]
 use crate::board::BoardArguments;
 use crate::cli::manual::{CompletionsArguments, ManualArguments};
-use crate::client::{ANYWHERE, ClientArguments, OF_SET};
+use crate::client::{ClientArguments, ContactArguments, Verb};
 #[cfg(feature = "zeromq")]
 use crate::exercises::broker::BrokerArguments;
 use crate::exercises::is_leader::IsLeaderArguments;
@@ -59,6 +59,14 @@ pub struct Cli {
     /// The subcommand.
     #[command(subcommand)]
     pub action: Action,
+    /// The options of all subcommands.
+    #[command(flatten)]
+    pub global: GlobalArguments,
+}
+
+/// The options of all subcommands.
+#[derive(Args)]
+pub struct GlobalArguments {
     /// Log level for standard error: off, error, warn, info, debug or trace [default: RUST_LOG, or
     /// error for `cluster` and warn otherwise]
     #[arg(long, global = true, value_name = "LEVEL", display_order = 901)]
@@ -188,27 +196,8 @@ pub enum Action {
     ZeromqNode(BrokerArguments),
     /// Send one command to a cluster
     ///
-    ///   set KEY VALUE              set a key, optionally with a condition, TTL or lease; or put
-    ///   get KEY, del KEY           read or delete a key
-    ///   del --prefix PREFIX        delete all keys with a prefix; --in-steps if they are many
-    ///   list [PREFIX]              list the matching keys, as a consistent snapshot
-    ///   watch [PREFIX]             print each change to the matching keys, until interrupted
-    ///   txn                        apply several changes atomically; see below
-    ///   lease grant TIME           create a lease and print its id; its keys end with it
-    ///   lease keep-alive ID        renew it until interrupted
-    ///   lease keep-alive ID -- COMMAND...
-    ///                              renew it while a command runs, then revoke it
-    ///   lease revoke ID            end it now
-    ///   add N, sub N, mul N, get   change or show the replicated integer
-    ///   5 3                        add two integers, as a log entry
-    ///
-    /// Any node will do: the client finds the leader. Options of set go before the key; anything
-    /// after the key is the value, even with a leading hyphen. -- ends the options.
-    ///
-    /// txn reads conditions and then operations from standard input, one per line:
-    ///
-    ///   if-absent KEY, if-present KEY, if-version KEY VERSION, if-value KEY VALUE
-    ///   set [--ttl TIME | --lease ID] KEY VALUE, del KEY, del-prefix PREFIX
+    /// Any node will do: the client finds the leader. The options of a command follow its name, and
+    /// `coracle client COMMAND --help` lists them.
     ///
     /// Exit status:
     ///   0  done
@@ -220,7 +209,7 @@ pub enum Action {
     ///   5  a condition failed; nothing happened
     ///   6  the history to watch is gone
     #[command(verbatim_doc_comment)]
-    Client(ClientArguments),
+    Client(Box<ClientArguments>),
     /// Fail over systemd units, commands and virtual addresses between machines
     ///
     ///   coracle service add shop --address 10.0.0.100/24 --unit shop.service
@@ -417,7 +406,7 @@ impl Cli {
             complain(format_args!("error: {why}"));
             os::process::exit(1)
         });
-        let mut cli = Self::try_parse_from(parted(&words)).unwrap_or_else(|error| {
+        let mut cli = Self::from_words(&words).unwrap_or_else(|error| {
             let error = match subcommand(&words) {
                 Some((place, verb)) if verb == "node" && place + 1 == words.len() => {
                     explain_bare_node(&error)
@@ -436,6 +425,50 @@ impl Cli {
         }
         cli
     }
+
+    /// Parses a complete command line.
+    ///
+    /// # Errors
+    /// On wrong usage, or if the help is asked for.
+    pub fn from_words(words: &[OsString]) -> Result<Self, clap::Error> {
+        let mut cli = Self::try_parse_from(words)?;
+        if let Action::Client(client) = &mut cli.action
+            && let Some(Verb::Set(set)) = &mut client.command.verb
+            && let Some(key) = set.unparsed.first()
+        {
+            let after = match AfterKey::try_parse_from(&set.unparsed) {
+                Err(error) if error.kind() == ErrorKind::DisplayHelp => {
+                    return Self::try_parse_from(["coracle", "client", "set", "--help"]);
+                }
+                after => after?,
+            };
+            set.operands = [key.clone()].into_iter().chain(after.value).chain(after.more).collect();
+            let (contact, global) = (&mut client.contact, &mut cli.global);
+            contact.timeout = after.contact.timeout.or(contact.timeout);
+            contact.servers.servers =
+                after.contact.servers.servers.or(contact.servers.servers.take());
+            global.log = after.global.log.or(global.log);
+            global.config_file = after.global.config_file.or(global.config_file.take());
+            global.key_file = after.global.key_file.or(global.key_file.take());
+            global.allow_readable_secrets |= after.global.allow_readable_secrets;
+        }
+        Ok(cli)
+    }
+}
+
+/// What follows the key of `client set`, which takes the place of the program's name. It has fewer
+/// options than `set`, so that a value such as `--ttl` stays a value.
+#[derive(Parser)]
+#[command(bin_name = "coracle client set KEY")]
+struct AfterKey {
+    #[arg(allow_hyphen_values = true)]
+    value: Option<String>,
+    #[arg(hide = true, allow_hyphen_values = true)]
+    more: Vec<String>,
+    #[command(flatten)]
+    contact: ContactArguments,
+    #[command(flatten)]
+    global: GlobalArguments,
 }
 
 /// Prints a usage error or the help, and exits.
@@ -487,78 +520,12 @@ fn explain_subcommand(error: clap::Error) -> clap::Error {
     clap::Error::raw(ErrorKind::InvalidSubcommand, why)
 }
 
-/// Reorders the arguments so that clap can tell options from a key and its value.
-fn parted(words: &[OsString]) -> Vec<OsString> {
-    place_of_client(words).map_or_else(|| words.to_vec(), |client| part_operands(words, client))
-}
-
-/// The position of the `client` subcommand, if it is the one being run.
-fn place_of_client(words: &[OsString]) -> Option<usize> {
-    subcommand(words).filter(|(_, verb)| *verb == "client").map(|(place, _)| place)
-}
-
 /// The subcommand and its position.
 fn subcommand(words: &[OsString]) -> Option<(usize, &OsString)> {
     let command = Cli::command();
     let is_verb =
         |word: &OsString| command.get_subcommands().any(|verb| verb.get_name() == word.as_os_str());
     words.iter().enumerate().skip(1).find(|(_, word)| is_verb(word))
-}
-
-/// Moves the options of `client set` to the front and inserts `--` before the key and value, which
-/// may start with a hyphen. Other commands are unchanged. Aliases count as options only where no
-/// key or value is expected, and `set`'s own options only before the key.
-fn part_operands(words: &[OsString], client: usize) -> Vec<OsString> {
-    let mut command = Cli::command();
-    command.build();
-    let option = |word: &OsString, is_operand_due: bool| {
-        let name = word.to_str()?.split('=').next()?;
-        let arguments = command.find_subcommand("client")?.get_arguments();
-        let is_meant = |argument: &&Arg| {
-            let long = argument.get_long().map(|long| format!("--{long}"));
-            let short = argument.get_short().map(|short| format!("-{short}"));
-            let aliases = argument.get_all_aliases().filter(|_| !is_operand_due);
-            let mut aliases = aliases.unwrap_or_default().into_iter();
-            long.as_deref() == Some(name)
-                || short.as_deref() == Some(name)
-                || aliases.any(|alias| name.strip_prefix("--") == Some(alias))
-        };
-        arguments.into_iter().find(is_meant).map(|argument| argument.get_action().takes_values())
-    };
-    let (before, after) = words.split_at(client + 1);
-    let (mut options, mut operands) = (before.to_vec(), vec![OsString::from("--")]);
-    let mut after = after.iter().cloned();
-    while let Some(word) = after.next() {
-        if word == "--" {
-            operands.extend(after);
-            break;
-        }
-        let in_set = operands.get(1).is_some_and(|verb| is_set(verb));
-        let is_operand = in_set && !is_option_of_set(&word, operands.len() > 2);
-        match option(&word, in_set && operands.len() < 4).filter(|_| !is_operand) {
-            Some(takes_value) => {
-                let is_whole = !takes_value || word.to_string_lossy().contains('=');
-                options.push(word);
-                options.extend(if is_whole { None } else { after.next() });
-            }
-            None => operands.push(word),
-        }
-    }
-    if operands.get(1).is_none_or(|verb| !is_set(verb)) {
-        return words.to_vec();
-    }
-    options.extend(operands);
-    options
-}
-
-fn is_set(verb: &OsStr) -> bool {
-    verb == "set" || verb == "put"
-}
-
-fn is_option_of_set(word: &OsStr, has_key: bool) -> bool {
-    let word = word.to_string_lossy();
-    let name = word.split('=').next().unwrap_or_default();
-    ANYWHERE.contains(&name) || !has_key && OF_SET.contains(&name)
 }
 
 /// Exits with a clap-style usage error for a subcommand.
@@ -582,6 +549,7 @@ mod tests {
     #[test]
     fn the_command_line_is_of_one_piece() {
         Cli::command().debug_assert();
+        AfterKey::command().debug_assert();
     }
 
     #[test]
@@ -656,7 +624,7 @@ mod tests {
                 let joined: String = parts.collect();
                 let words = ["coracle"].into_iter().chain(joined.split_whitespace());
                 let words: Vec<OsString> = words.map(word).collect();
-                let parsed = Cli::try_parse_from(parted(&words)).map(|_| ());
+                let parsed = Cli::from_words(&words).map(|_| ());
                 assert!(parsed.is_ok(), "{}: {arguments}: {parsed:?}", path.display());
                 count += 1;
             }
@@ -665,40 +633,16 @@ mod tests {
     }
 
     #[test]
-    fn only_options_of_a_client_are_options_beside_a_key() {
-        let parted = |line: &str| {
-            let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-            parted(&words).join(OsStr::new(" ")).into_string().unwrap()
+    fn global_options_may_follow_the_value_of_a_key() {
+        let line = "c --log off client set k -v --log info --key-file f --config-file c \
+                    --allow-readable-secrets --server a:1";
+        let words: Vec<_> = line.split(' ').map(OsString::from).collect();
+        let Cli { action: Action::Client(client), global } = Cli::from_words(&words).unwrap()
+        else {
+            panic!("it is no client");
         };
-        for (line, expected) in [
-            ("c client set k --flag=1", "c client -- set k --flag=1"),
-            (
-                "c --log info client set k -v --timeout 1s",
-                "c --log info client --timeout 1s -- set k -v",
-            ),
-            ("c client --servers=a:1 set --k v", "c client --servers=a:1 -- set --k v"),
-            ("c client --server a:1 set k -v", "c client --server a:1 -- set k -v"),
-            ("c client set k -v --server a:1", "c client --server a:1 -- set k -v"),
-            ("c client set --stdin --json k", "c client --stdin --json -- set k"),
-            ("c client set --file f k --timeout 1s", "c client --file f --timeout 1s -- set k"),
-            ("c client set k --json", "c client -- set k --json"),
-            ("c client set k --ttl", "c client -- set k --ttl"),
-            ("c client set --keys k", "c client -- set --keys k"),
-            ("c client set k --from=3", "c client -- set k --from=3"),
-            (
-                "c client set --if-absent --ttl 3s k --lease",
-                "c client --if-absent --ttl 3s -- set k --lease",
-            ),
-            ("c client set --if-value --old k v", "c client --if-value --old -- set k v"),
-            ("c client set --if-absent -- --k --v", "c client --if-absent -- set --k --v"),
-            ("c client set k --server", "c client -- set k --server"),
-            ("c client set k -- --log", "c client -- set k --log"),
-            ("c client set --help", "c client --help -- set"),
-            ("c client --frob get", "c client --frob get"),
-            ("c client --timeout set get", "c client --timeout set get"),
-            ("c node --frob set", "c node --frob set"),
-        ] {
-            assert_eq!(parted(line), expected);
-        }
+        assert_eq!(client.contact.servers.repeated(), " --servers a:1");
+        assert_eq!((global.log, global.allow_readable_secrets), (Some(LevelFilter::Info), true));
+        assert_eq!((global.key_file, global.config_file), (Some("f".into()), Some("c".into())));
     }
 }

@@ -30,7 +30,7 @@ use std::process::ExitCode;
 use coracle_product::os;
 use log::LevelFilter;
 
-use cli::{Action, Cli, manual};
+use cli::{Action, Cli, GlobalArguments, manual};
 use local::cluster;
 use local::prompt::Prompt;
 use settings::config_file::{self, ConfigFile};
@@ -46,7 +46,8 @@ fn main() -> ExitCode {
 }
 
 fn run_command_line() -> ExitCode {
-    let Cli { action, log, config_file, key_file, allow_readable_secrets } = Cli::read();
+    let Cli { action, global } = Cli::read();
+    let GlobalArguments { log, config_file, key_file, allow_readable_secrets } = global;
     if let Some(why) = action.unsupported() {
         return failed(format_args!("error: {why}; nothing happened"));
     }

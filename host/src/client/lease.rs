@@ -12,8 +12,8 @@ use coracle_machines::store::LeaseId;
 use coracle_store::Client;
 use serde_json::json;
 
+use super::arguments::LeaseRequest;
 use super::error::ClientError;
-use super::request::LeaseRequest;
 use crate::text::print::give_done;
 #[cfg(linux)]
 use guarded::accompany;
@@ -30,8 +30,8 @@ pub fn run(
     client: &mut Client,
 ) -> Result<ExitCode, ClientError> {
     match request {
-        LeaseRequest::Grant(span) => {
-            let LeaseId(id) = client.lease(*span)?;
+        LeaseRequest::Grant { ttl } => {
+            let LeaseId(id) = client.lease(*ttl)?;
             Ok(if is_json { give_done(&json!({ "lease": id })) } else { give_done(&id) })
         }
         LeaseRequest::Revoke { id } => {

@@ -20,12 +20,11 @@ use crate::text::progress::{self, Meter};
 /// # Errors
 /// If no node answers.
 pub fn run(
-    prefix: &str,
     arguments: &ListArguments,
     is_json: bool,
     client: &mut Client,
 ) -> Result<ExitCode, ClientError> {
-    let ListArguments { keys: is_brief, limit, after } = arguments;
+    let ListArguments { prefix, keys: is_brief, limit, after } = arguments;
     let (items, has_more) = if limit.is_none() && after.is_none() {
         let (meter, keys) = Meter::for_list(client);
         let count = |found| meter.count_keys(found, prefix.is_empty().then_some(keys));

@@ -7,7 +7,7 @@ use coracle::Epoch;
 use coracle_store::internal::json;
 use coracle_store::{Client, Content, Event, EventKind, StoreError, Version};
 
-use super::ClientArguments;
+use super::arguments::WatchArguments;
 use super::error::ClientError;
 use crate::os;
 use crate::system::platform;
@@ -20,11 +20,11 @@ use crate::text::print::{complain, print};
 /// # Errors
 /// If the requested history is gone, or the cluster has lost its data.
 pub fn run(
-    key: &str,
-    arguments: &ClientArguments,
+    watch: &WatchArguments,
+    is_json: bool,
     client: &mut Client,
 ) -> Result<ExitCode, ClientError> {
-    let ClientArguments { watch, json, .. } = arguments;
+    let key = watch.prefix.as_str();
     if cfg!(windows) && watch.exec.is_some() {
         return Err(ClientError::Message("error: --exec needs Unix; nothing happened".to_owned()));
     }
@@ -64,7 +64,7 @@ pub fn run(
                 .map_err(|error| {
                     ClientError::Message(format!("error: the command cannot be run: {error}"))
                 })?,
-            None => match print(&line(&event, *json, epoch)) {
+            None => match print(&line(&event, is_json, epoch)) {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
                 Err(error) => {

@@ -19,7 +19,7 @@ pub struct ServersArguments {
     /// Nodes to contact, by address or machine name; one running node is enough [default:
     /// CORACLE_SERVERS, those of the configuration file, or local ports 50051 to 50055]
     #[arg(long, visible_alias = "server", value_name = "HOST:PORT,...")]
-    servers: Option<String>,
+    pub servers: Option<String>,
 }
 
 impl ServersArguments {

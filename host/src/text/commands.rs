@@ -259,7 +259,11 @@ fn change(command: &Command<'_>) -> IntegerLine {
     IntegerLine::Change(encode(command))
 }
 
-fn parse_operand(rest: &str, form: &'static str) -> Result<Number<LIMIT_BYTES>, LineError> {
+/// Parses the operand of `add`, `sub` or `mul`. `form` is the command's usage.
+///
+/// # Errors
+/// If it is not one integer, or too large.
+pub fn parse_operand(rest: &str, form: &'static str) -> Result<Number<LIMIT_BYTES>, LineError> {
     if rest.is_empty() || rest.contains(char::is_whitespace) {
         return Err(LineError::Usage(form));
     }
