@@ -1,21 +1,31 @@
 //! `coracle hold`: a command that runs only while its lock is held.
 
-#[cfg(linux)]
-mod claim;
-#[cfg(linux)]
-mod copies;
-#[cfg(linux)]
-pub mod guard;
 pub mod holds;
 mod list;
-#[cfg(linux)]
-mod outage;
-#[cfg(linux)]
-pub mod program;
-#[cfg(linux)]
-pub mod pulse;
-#[cfg(linux)]
-mod run;
+
+cfg_select! {
+    linux => {
+        mod claim;
+        mod copies;
+        pub mod guard;
+        mod outage;
+        pub mod program;
+        pub mod pulse;
+        mod run;
+
+        #[cfg(feature = "service")]
+        pub use claim::prepare;
+        pub use claim::{Claim, Doubt, SHARED, check, own_directory, user_directories};
+        pub use guard::GuardArguments;
+        use run::run as hold;
+    }
+    _ => {
+        /// Only Linux has a timer that kills a suspended process.
+        fn hold(_name: &str, _arguments: &HoldArguments, _client: Client) -> ExitCode {
+            failed("error: `hold` needs Linux to end its command in time; nothing happened")
+        }
+    }
+}
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -30,13 +40,6 @@ use coracle_store::lock::{LONGEST_HOLD, SHORTEST_HOLD};
 use crate::settings::key;
 use crate::settings::servers::ServersArguments;
 use crate::text::print::failed;
-
-#[cfg(all(linux, feature = "service"))]
-pub use claim::prepare;
-#[cfg(linux)]
-pub use claim::{Claim, Doubt, SHARED, check, own_directory, user_directories};
-#[cfg(linux)]
-pub use guard::GuardArguments;
 
 /// `coracle hold`.
 #[derive(Args)]
@@ -148,15 +151,6 @@ pub fn run(arguments: &HoldArguments) -> ExitCode {
     hold(name, arguments, client)
 }
 
-#[cfg(linux)]
-use run::run as hold;
-
-/// Only Linux has a timer that kills a suspended process.
-#[cfg(not(linux))]
-fn hold(_name: &str, _arguments: &HoldArguments, _client: Client) -> ExitCode {
-    failed("error: `hold` needs Linux to end its command in time; nothing happened")
-}
-
 /// The exit status as a shell reports it.
 #[cfg(unix)]
 pub fn code(status: std::process::ExitStatus) -> u8 {
@@ -181,7 +175,7 @@ fn parse_signal(text: &str) -> Result<i32, String> {
     use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH};
 
     let name = text.to_ascii_uppercase();
-    Ok(match name.strip_prefix("SIG").unwrap_or(&name) {
+    Ok(match name.trim_prefix("SIG") {
         "TERM" => SIGTERM,
         "INT" => SIGINT,
         "QUIT" => SIGQUIT,

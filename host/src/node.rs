@@ -20,6 +20,7 @@ mod unformed;
 pub use arguments::NodeArguments;
 
 use std::io::{self, ErrorKind};
+use std::mem::DropGuard;
 use std::path::{Path, PathBuf};
 #[cfg(feature = "http")]
 use std::sync::Arc;
@@ -348,10 +349,10 @@ fn once_it_is_there<T>(
 
 /// Runs `start`, and tells a service manager, if there is one, that it is progressing.
 fn while_starting<T>(start: impl FnOnce() -> T) -> T {
-    #[cfg(linux)]
-    return Notifier::new().while_starting(start);
-    #[cfg(not(linux))]
-    start()
+    cfg_select! {
+        linux => Notifier::new().while_starting(start),
+        _ => start(),
+    }
 }
 
 /// Tells a service manager, if there is one, that the node is started, and how it is going.
@@ -423,22 +424,14 @@ fn in_console(
 ) -> io::Result<Receiver<io::Result<()>>> {
     let (tell, told) = channel();
     threads::spawn("console", move || {
-        let _ends = Ends(&member);
+        // The node ends however the console ends.
+        let _ends = DropGuard::new(&member, |member| member.leave("its console has ended"));
         // A console that panics drops it, which says so, before the node learns of the end.
         let tell = tell;
         // The node may have ended before.
         let _told = tell.send(console(&member));
     })?;
     Ok(told)
-}
-
-/// Ends the node, however the console ends.
-struct Ends<'a>(&'a Member);
-
-impl Drop for Ends<'_> {
-    fn drop(&mut self) {
-        self.0.leave("its console has ended");
-    }
 }
 
 fn count(traffic: &Traffic) -> io::Result<()> {

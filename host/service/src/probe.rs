@@ -60,7 +60,7 @@ impl FromStr for Probe {
         let authority = authority.to_owned();
         match scheme.to_ascii_lowercase().as_str() {
             "http" if is_valid => {
-                let path = format!("/{}", path.strip_prefix('/').unwrap_or(path));
+                let path = format!("/{}", path.trim_prefix('/'));
                 Ok(Self::Http { authority, path })
             }
             "tcp" if is_valid && path.is_empty() && port(&authority).is_some() => {

@@ -176,6 +176,8 @@ const CHECKED_AT_ONCE: usize = 128;
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -183,7 +185,7 @@ mod tests {
         for size in [8, 16, 100, 256, 1000] {
             let command = command(size).unwrap();
             assert_eq!(command.len(), size);
-            assert!(matches!(decode(&command), Some(Command::Set { key: b"key", .. })));
+            assert_matches!(decode(&command), Some(Command::Set { key: b"key", .. }));
         }
         assert!(command(4).is_err());
     }

@@ -1,9 +1,20 @@
 //! `coracle client lease`: keys that expire with the program that owns them.
 
-#[cfg(linux)]
-mod guarded;
-#[cfg(all(unix, not(linux)))]
-mod plain;
+cfg_select! {
+    linux => {
+        mod guarded;
+        use guarded::accompany;
+    }
+    unix => {
+        mod plain;
+        use plain::accompany;
+    }
+    _ => {
+        fn accompany(_: &str, _: &[String], _: coracle_store::LeaseGuard) -> Result<ExitCode, ClientError> {
+            unreachable!("refused before the lease is kept")
+        }
+    }
+}
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -15,10 +26,6 @@ use serde_json::json;
 use super::arguments::LeaseRequest;
 use super::error::ClientError;
 use crate::text::print::give_done;
-#[cfg(linux)]
-use guarded::accompany;
-#[cfg(all(unix, not(linux)))]
-use plain::accompany;
 
 /// Runs a lease command, and prints the result.
 ///
@@ -57,11 +64,6 @@ pub fn run(
             accompany(program, arguments, lease)
         }
     }
-}
-
-#[cfg(windows)]
-fn accompany(_: &str, _: &[String], _: coracle_store::LeaseGuard) -> Result<ExitCode, ClientError> {
-    unreachable!("refused before the lease is kept")
 }
 
 /// The command gets one part in this many of the lease to stop.

@@ -31,7 +31,7 @@ pub fn checked_prefix(prefix: &str) -> Result<String, LineError> {
 /// If it is too long.
 pub fn check_value(value: &[u8]) -> Result<(), LineError> {
     let is_short = value.len() <= MAX_VALUE_BYTES;
-    is_short.then_some(()).ok_or(LineError::ValueTooLong { most: MAX_VALUE_BYTES })
+    is_short.ok_or(LineError::ValueTooLong { most: MAX_VALUE_BYTES })
 }
 
 /// Converts a duration into a key's lifetime.

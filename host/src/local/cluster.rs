@@ -265,7 +265,7 @@ fn start_nodes(arguments: &ClusterArguments, children: &Children) -> io::Result<
         drop((nodes, ports));
         thread::sleep(pause_before(attempt));
     }
-    let taken = last.map_or_else(String::new, |address| format!(" (most recently {address})"));
+    let taken = last.map_or_default(|address| format!(" (most recently {address})"));
     Err(io::Error::other(format!(
         "not started: in {MAX_ATTEMPTS} attempts other programs took one of the ports{taken}; \
          try again, or try another --base-port"

@@ -69,7 +69,7 @@ fn added(
         return Ok(more);
     }
     let mut known = vec![id];
-    for peer in peers.trim_end().strip_suffix(',').unwrap_or(peers).split(',') {
+    for peer in peers.trim_end().trim_suffix(',').split(',') {
         let peer = number(PEERS, peer)?;
         if known.contains(&peer) {
             let why = if peer == id {

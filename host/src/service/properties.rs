@@ -21,7 +21,7 @@ impl Properties {
     }
 
     pub fn get(&self, name: &str) -> &str {
-        self.0.get(name).map_or("", String::as_str)
+        self.0.get(name).map_or_default(String::as_str)
     }
 
     pub fn is_down(&self) -> bool {

@@ -55,7 +55,7 @@ pub fn check_name(name: &str) -> Result<(), String> {
         && name.starts_with(|it: char| it.is_ascii_alphanumeric())
         && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
         && !name.chars().all(|it| it.is_ascii_digit());
-    is_valid.then_some(()).ok_or_else(|| {
+    is_valid.ok_or_else(|| {
         format!(
             "{name:?} cannot be a machine's name: use up to {MAX_NAME_BYTES} letters, digits, - and _, \
              start with a letter or digit, and not digits alone"

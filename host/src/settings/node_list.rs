@@ -98,7 +98,7 @@ fn without_comment(line: &str) -> &str {
 
 /// Parses `node0: host:port`, tolerating the punctuation of YAML, JSON and INI files.
 fn node(text: &str) -> Result<(NodeId, String), String> {
-    let text = text.strip_prefix("- ").unwrap_or(text).trim_start_matches(is_space);
+    let text = text.trim_prefix("- ").trim_start_matches(is_space);
     let text = text.trim_start_matches(QUOTES).trim_end_matches([',', ';']);
     let (node, rest) = text.split_at_checked(NODE.len()).ok_or(FORM)?;
     let rest = rest.trim_start();
@@ -112,8 +112,8 @@ fn node(text: &str) -> Result<(NodeId, String), String> {
         return Err(FORM.to_owned());
     }
     let number = digits.parse().map_err(|_| format!("the number must not exceed {}", u32::MAX))?;
-    let rest = rest.strip_prefix(QUOTES).unwrap_or(rest).trim_start_matches(is_space);
-    let mut address = bare(rest.strip_prefix([':', '=']).unwrap_or(rest)).to_owned();
+    let rest = rest.trim_prefix(QUOTES).trim_start_matches(is_space);
+    let mut address = bare(rest.trim_prefix([':', '='])).to_owned();
     if let Some((host, port)) = address.rsplit_once(':') {
         address = format!("{host}:{}", port.trim_start_matches(is_space));
     }
@@ -139,7 +139,7 @@ fn checked_address(address: &str) -> Result<String, String> {
 /// Strips surrounding spaces and one pair of quotes.
 fn bare(text: &str) -> &str {
     let text = text.trim_matches(is_space);
-    let quoted = text.strip_prefix(QUOTES).and_then(|text| text.strip_suffix(QUOTES));
+    let quoted = text.strip_circumfix(QUOTES, QUOTES);
     quoted.map_or(text, |text| text.trim_matches(is_space))
 }
 

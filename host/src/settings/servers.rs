@@ -36,7 +36,7 @@ impl ServersArguments {
 
     /// The option as text, for suggesting a command to run.
     pub fn repeated(&self) -> String {
-        self.servers.as_ref().map_or_else(String::new, |it| format!(" --servers {}", plain(it)))
+        self.servers.as_ref().map_or_default(|it| format!(" --servers {}", plain(it)))
     }
 }
 

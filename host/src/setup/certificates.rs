@@ -177,9 +177,8 @@ fn write(directory: &Path, name: &str, certificate: &str, key: &KeyPair) -> io::
 
 fn parse_server(text: &str) -> Result<Holder, String> {
     let (name, hosts) = text.split_once('=').ok_or("it must be NAME=HOST, such as a=10.0.0.1")?;
-    let is_host = |host: &str| {
-        host.parse::<IpAddr>().is_ok() || is_dns_name(host.strip_prefix("*.").unwrap_or(host))
-    };
+    let is_host =
+        |host: &str| host.parse::<IpAddr>().is_ok() || is_dns_name(host.trim_prefix("*."));
     if let Some(host) = hosts.split(',').find(|host| !is_host(host)) {
         return Err(format!("{host:?} is neither a host name nor an address without a port"));
     }

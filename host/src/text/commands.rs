@@ -133,7 +133,7 @@ pub fn parse_sum(left: &str, right: &str) -> Result<(i64, i64), LineError> {
 
 /// Whether a word starts with a digit, after an optional sign.
 pub fn is_numeric(word: &str) -> bool {
-    let digits = word.strip_prefix(SIGNS).unwrap_or(word);
+    let digits = word.trim_prefix(SIGNS);
     digits.starts_with(|digit: char| digit.is_ascii_digit())
 }
 

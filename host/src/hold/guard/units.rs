@@ -111,7 +111,7 @@ fn find(slice: &Path, units: &[String], groups: &mut Vec<PathBuf>) -> io::Result
     for child in children(slice)? {
         let name = child.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         // systemd escapes names that could be the kernel's with an underscore.
-        let name = name.strip_prefix('_').unwrap_or(name);
+        let name = name.trim_prefix('_');
         if units.iter().any(|unit| unit == name) {
             groups.push(child);
         } else if is_slice(&child) {

@@ -32,8 +32,7 @@ impl Cluster {
         }
         if !self.nodes.is_running(place) {
             let ended = self.nodes.ended(place);
-            let notes =
-                ended.map_or_else(String::new, |status| format!("ended by itself ({status})"));
+            let notes = ended.map_or_default(|status| format!("ended by itself ({status})"));
             return without_answer("down", &notes);
         }
         let cut = self.cut_off(node.id);

@@ -320,6 +320,8 @@ const QUOTED_CHARACTERS: usize = 40;
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn act(line: &str) -> Action {
@@ -379,8 +381,8 @@ mod tests {
 
     #[test]
     fn add_is_for_the_integer_or_for_two_numbers() {
-        assert!(matches!(Request::parse("add 5"), Ok(Request::Change(_))));
-        assert!(matches!(Request::parse("add 10 -2"), Ok(Request::Sum(10, -2, _))));
+        assert_matches!(Request::parse("add 5"), Ok(Request::Change(_)));
+        assert_matches!(Request::parse("add 10 -2"), Ok(Request::Sum(10, -2, _)));
         let (least, most) = (i64::MIN, i64::MAX);
         assert!(Request::parse(&format!("add {least} +{most}")).is_ok());
         assert_eq!(

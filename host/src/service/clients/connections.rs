@@ -132,7 +132,7 @@ fn sockets(process: &Process, most: usize) -> impl Iterator<Item = u32> + use<> 
     let entries = fs::read_dir(format!("/proc/{}/fd", process.id)).into_iter().flatten();
     entries.take(most).filter_map(|entry| {
         let target = fs::read_link(entry.ok()?.path()).ok()?;
-        target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
+        target.to_str()?.strip_circumfix("socket:[", ']')?.parse().ok()
     })
 }
 

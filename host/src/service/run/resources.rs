@@ -336,7 +336,7 @@ impl Resources {
     fn finish(&self, outcome: io::Result<()>) -> io::Result<()> {
         let event = Event::Done(outcome.map_err(|why| why.to_string()));
         let is_sent = self.inbox.send(Input::Outcome(self.generation, event));
-        if is_sent { Ok(()) } else { Err(Error::other("the event loop has ended")) }
+        is_sent.ok_or_else(|| Error::other("the event loop has ended"))
     }
 }
 

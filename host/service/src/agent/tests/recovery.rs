@@ -1,5 +1,7 @@
 //! Local restarts, starts that hang, and stops that fail. The simulator has the rules for resets.
 
+use std::assert_matches;
+
 use super::*;
 
 /// A service that has passed its check, with a mount, a daemon and a proxy.
@@ -113,7 +115,7 @@ fn a_repeated_start_needs_a_fresh_renewal_and_ends_with_the_lock() {
     fail_for(&mut bench, 1, 19);
     bench.now = bench.agent.deadlines().unwrap().start;
     for outcome in [Ok(()), Err("mistake".to_owned())] {
-        assert!(matches!(bench.next(), Some(Stop(_))));
+        assert_matches!(bench.next(), Some(Stop(_)));
         bench.handle(Event::Done(outcome));
     }
     bench.renew();

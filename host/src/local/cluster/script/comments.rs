@@ -42,7 +42,7 @@ fn word_length(text: &str) -> usize {
         text.get(json.byte_offset()..).unwrap_or_default().trim_start()
     } else {
         // The parser reports a quote that nothing closes.
-        split_word(text).map_or("", |(_, after)| after)
+        split_word(text).map_or_default(|(_, after)| after)
     };
     text.len() - after.len()
 }

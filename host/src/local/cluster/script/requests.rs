@@ -1,6 +1,7 @@
 //! Runs a script's `get` and `set` requests, in sequence or in the background.
 
 use std::collections::VecDeque;
+use std::mem::DropGuard;
 use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -53,7 +54,8 @@ impl Requests {
         }
         let asked = Instant::now();
         let answering = thread::spawn(move || {
-            let _open_on_drop = OpenOnDrop(end);
+            // The gate opens even after a panic.
+            let _opens = DropGuard::new(end, Gate::open);
             let answer = match reach {
                 Reach::Servers(servers) => answer(&request, &servers, asked, before.as_ref()),
                 Reach::Nothing(why) => Err(why),
@@ -151,14 +153,9 @@ impl Gate {
         let waited = opened.wait_timeout_while(is_open, longest, |is_open| !*is_open);
         *waited.unwrap_or_else(PoisonError::into_inner).0
     }
-}
 
-/// Opens a gate when its thread ends, even by a panic.
-struct OpenOnDrop(Gate);
-
-impl Drop for OpenOnDrop {
-    fn drop(&mut self) {
-        let (is_open, opened) = &*self.0.0;
+    fn open(self) {
+        let (is_open, opened) = &*self.0;
         *is_open.lock().unwrap_or_else(PoisonError::into_inner) = true;
         opened.notify_all();
     }

@@ -241,6 +241,8 @@ const FAILURE: &str = "#fail-";
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn state() -> State {
@@ -274,10 +276,10 @@ mod tests {
         let shown = "Partition 'P'\n  Nodes 1: node-1, node-2\n  Nodes 2: node-3, node-4, node-5\n\
                      Partition 'Q'\n  Nodes 1: node-3\n  Nodes 2: node-4";
         assert_eq!(take(&mut state, "show_partitions"), Ok(Step::Say(shown.to_owned())));
-        assert!(matches!(
+        assert_matches!(
             take(&mut state, "show_partitions -f"),
             Ok(Step::Say(text)) if text.contains("\nPartition '#fail-node-5#'\n")
-        ));
+        );
         take(&mut state, "remove_partition -n P").unwrap();
         assert_eq!(reached(&state), ["234", "134", "12", "12", ""]);
         take(&mut state, "recover_node -n node-5 -d").unwrap();
@@ -337,6 +339,6 @@ mod tests {
         let set = Request::Set { key: "A".to_owned(), value: "42".to_owned() };
         let message = r#"{"type": "set", "destination": "node-2", "key": "A", "value": 42}"#;
         assert_eq!(send(message), Ok(Step::Ask(1, set, false)));
-        assert!(matches!(send(r#"{"type": "spam", "destination": "node-2"}"#), Ok(Step::Note(_))));
+        assert_matches!(send(r#"{"type": "spam", "destination": "node-2"}"#), Ok(Step::Note(_)));
     }
 }
