@@ -8,7 +8,7 @@ use coracle_devices::network::{LinkConditions, Partition};
 use coracle_product::{Entry, FAIR, Sim, Spec};
 use coracle_store::Change;
 
-use crate::{SECOND, all, get, hand_to, others, status, until_leader, until_logged, until_settled};
+use crate::{SECOND, all, get, hand_to, others, status, until_leader, until_settled};
 
 #[test]
 fn rewriting_a_large_store_takes_few_snapshots() {
