@@ -233,7 +233,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     /// Lets sessions open while the cluster has too few copies, for commands that
     /// [need none](crate::StateMachine::needs_copies). Other commands still wait, but time out with
     /// an unknown outcome rather than as never sent.
-    pub const fn open_without_copies(&mut self) {
+    pub(crate) const fn open_without_copies(&mut self) {
         self.opens_without_copies = true;
     }
 
@@ -241,7 +241,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     /// other clients use at most half of the table, a leader evicts such sessions instead of theirs.
     /// Does nothing during an operation or a session.
     #[cfg(feature = "alloc")]
-    pub const fn belong_to_member(&mut self) {
+    pub(crate) const fn belong_to_member(&mut self) {
         if self.session.is_none() && self.is_idle() {
             self.id = self.id.for_member();
         }
@@ -327,14 +327,14 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
 
     /// The epoch of its session, if it has one. Its commands can take effect in no other epoch.
     #[must_use]
-    pub fn session_epoch(&self) -> Option<Epoch> {
+    pub(crate) fn session_epoch(&self) -> Option<Epoch> {
         self.session.map(|session| session.epoch)
     }
 
     /// The session and sequence number of the command under way, or else of the next one. `None`
     /// until a session is open.
     #[must_use]
-    pub fn command_id(&self) -> Option<(SessionId, u64)> {
+    pub(crate) fn command_id(&self) -> Option<(SessionId, u64)> {
         self.session.map(|session| (session.id, session.sequence))
     }
 

@@ -15,7 +15,7 @@
 //! | monitor a member | [`Status`], [`Condition`] |
 //! | add a third vote on a small board | [`Witness`] |
 //! | encrypt and authenticate datagrams | `Envelope` and `Key`, with the `envelope` feature |
-//! | use the protocol alone | [`Raft`], [`Output`], [`wire`] |
+//! | use the protocol alone | [`Raft`], [`Output`] |
 //!
 //! The modules group the other types by topic. Each can also be imported from the crate's root.
 //!
@@ -189,8 +189,8 @@
 //! # The protocol alone
 //!
 //! Use [`Raft`] directly to supply your own storage, sessions or commands. [`Raft::poll`] yields
-//! guards that you must complete; see [`Output`]. [`wire`] encodes datagrams as specified in
-//! `WIRE.md`, at the top of this crate's source.
+//! guards that you must complete; see [`Output`]. `WIRE.md`, at the top of this crate's source,
+//! specifies the datagrams.
 //!
 //! `examples/storage.rs` is a model of a storage, with snapshots and restarts. It stores each of
 //! [`Write::entries`], and takes a snapshot between two calls of `poll`, in this order:
@@ -262,8 +262,8 @@
 //!
 //! # When a log is full
 //!
-//! A full log or table refuses the request, and nothing happens ([`ProposeError::LogFull`],
-//! [`message::Answer::Busy`]); retry later. The log drops entries that every member holds, or that
+//! A full log or table refuses the request, and nothing happens ([`ProposeError::LogFull`]);
+//! retry later. The log drops entries that every member holds, or that
 //! a saved snapshot covers. A member that lacks dropped entries receives the snapshot in chunks.
 //!
 //! **Without space for snapshots**, as with [`Volatile`], the logs fill while a member is away.
@@ -300,9 +300,11 @@ mod encode;
 mod envelope;
 mod era;
 mod hash;
+#[doc(hidden)]
+pub mod internal;
 mod log;
 mod machine;
-pub mod message;
+mod message;
 mod node;
 mod options;
 mod peer_set;
@@ -320,7 +322,7 @@ mod table;
 mod types;
 mod varint;
 mod version;
-pub mod wire;
+mod wire;
 mod witness;
 mod words;
 
@@ -349,33 +351,20 @@ pub use self::{
     polling::*, state_machine::*,
 };
 
-/// Parts of the wire format and of the protocol, so that no other crate needs to repeat them.
-#[doc(hidden)] // For `coracle-server`, `coracle-flash` and the program.
-pub mod internal {
-    pub use crate::configuration::encode_configuration;
-    pub use crate::encode::encoded_length;
-    #[cfg(feature = "alloc")]
-    pub use crate::machine::offload::{Offload, Restorer, SnapshotKind};
-    pub use crate::node::CommandContent;
-    pub use crate::raft::Membership;
-    #[cfg(feature = "alloc")]
-    pub use crate::status::{Outsiders, RefusedCertificates};
-    pub use crate::storage::Upcoming;
-}
-
 /// The options, events and outcomes of a [`Client`], and its typed variant.
 pub mod clients {
     pub use crate::client::{
         AnswerBytes, ClientCounters, ClientDropped, ClientEvent, ClientOptions, ClientSetupError,
         Fate, MachineClient, MachineEvent, Outcome, RetryError, Server, StartError, Ticket,
     };
+    pub use crate::message::{Admin, AdminAnswer, Refusal};
 }
 
 /// Storages in memory, and the types that a [`Storage`] handles.
 pub mod durability {
     pub use crate::snapshot::{Contents, Head, Snapshot, SnapshotName, Summary};
     pub use crate::storage::{
-        Persisted, Place, Receipt, SaveOutcome, Saving, Staging, StoredEntries, Volatile,
+        Persisted, Place, Receipt, SaveOutcome, Saving, Staging, StoredEntries, Upcoming, Volatile,
         VolatileSnapshots, Write,
     };
     pub use crate::types::HardState;
@@ -393,7 +382,7 @@ pub mod encryption {
 /// Terms, indexes, and the ids of members, clients and entries.
 pub mod identifiers {
     pub use crate::types::{
-        ClientId, EntryId, Epoch, Incarnation, Index, MemberId, Nonce, SessionId, Term,
+        ClientId, EntryId, Epoch, Incarnation, Index, MemberId, SessionId, Term,
     };
 }
 
@@ -407,11 +396,13 @@ pub mod membership {
 
 /// A node's status and counters.
 pub mod monitoring {
-    pub use crate::raft::{NarrowPath, Situation};
+    pub use crate::raft::Situation;
     pub use crate::status::{
         Condition, Counters, Crowding, Gauge, Limits, PeerPage, PeerStatus, ProgressStatus,
         RoleName, SpareKeys, StaleCredentials, Status, Upgrade,
     };
+    #[cfg(feature = "alloc")]
+    pub use crate::status::{Outsiders, RefusedCertificates};
     pub use crate::version::Version;
 }
 
@@ -420,7 +411,7 @@ pub mod node_setup {
     pub use crate::configuration::MIN_DATAGRAM;
     pub use crate::log::{Array, Buffers, MIN_LOG_BYTES, MIN_LOG_SLOTS, Memory, Slot};
     #[cfg(feature = "alloc")]
-    pub use crate::node::{LONG_LEVEL, LongLimits, LongReadiness, OpenSession};
+    pub use crate::node::LongLimits;
     pub use crate::node::{RaftOf, RetireError, TableLimits};
     pub use crate::options::{Lease, SetupError};
     pub use crate::raft::{RecoverError, ResumeError, Saved, Setup};
@@ -438,6 +429,7 @@ pub mod polling {
         ProposalFate, ProposeError, ReadError, ReadId, Reads, Received, SendChunk, Transmit,
         Violation,
     };
+    pub use crate::wire::DecodeError;
     pub use crate::witness::{WITNESS_RECORD, WitnessEvent};
 }
 

@@ -275,7 +275,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 
     /// Tells the state machine what the other members can hold; see [`StateMachine::fit`].
-    pub fn fit(&mut self, small: SmallMembers) -> bool {
+    pub(crate) fn fit(&mut self, small: SmallMembers) -> bool {
         self.machine.fit(small)
     }
 
@@ -285,7 +285,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 
     /// See [`Raft::stay_contradicted`].
-    pub fn stay_contradicted(&mut self, leader: NodeId) {
+    pub(crate) fn stay_contradicted(&mut self, leader: NodeId) {
         self.raft.stay_contradicted(leader);
     }
 
@@ -295,8 +295,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 
     /// Stops granting promises for a leader's [`Lease`](crate::Lease).
-    #[doc(hidden)] // For `coracle-server`.
-    pub const fn withhold_promises(&mut self) {
+    pub(crate) const fn withhold_promises(&mut self) {
         self.raft.withhold_promises();
     }
 
@@ -316,8 +315,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 
     /// See [`Raft::challenge`].
-    #[doc(hidden)] // For `coracle-server`.
-    pub fn challenge(&mut self, id: NodeId, buffer: &mut [u8]) -> Option<usize> {
+    pub(crate) fn challenge(&mut self, id: NodeId, buffer: &mut [u8]) -> Option<usize> {
         self.raft.challenge(id, buffer)
     }
 
@@ -340,25 +338,28 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Reports in its status whom the host has turned away. Clients see that only with the spare
     /// keys.
     #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
-    pub const fn report_outsiders(&mut self, outsiders: Outsiders) {
+    pub(crate) const fn report_outsiders(&mut self, outsiders: Outsiders) {
         self.outsiders = outsiders;
     }
 
     /// Reports in its status which credentials are out of date.
-    pub const fn report_stale(&mut self, stale: StaleCredentials) {
+    pub(crate) const fn report_stale(&mut self, stale: StaleCredentials) {
         self.stale = stale;
     }
 
     /// Reports the wall clock in its status, in seconds since 1970; zero if it is unknown.
-    pub const fn report_date(&mut self, seconds: u64) {
+    pub(crate) const fn report_date(&mut self, seconds: u64) {
         self.date = NonZeroU64::new(seconds);
     }
 
     /// Reports in its status a member whose state differs, and whether its last snapshot could not
     /// be restored.
     #[cfg(feature = "alloc")]
-    pub const fn report_machine(&mut self, diverged_from: Option<NodeId>, has_bad_snapshot: bool) {
+    pub(crate) const fn report_machine(
+        &mut self,
+        diverged_from: Option<NodeId>,
+        has_bad_snapshot: bool,
+    ) {
         self.diverged_from = diverged_from;
         self.has_bad_snapshot = has_bad_snapshot;
     }
@@ -442,7 +443,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     ///
     /// # Errors
     /// As for [`step`](Self::step).
-    pub fn receive_request(
+    pub(crate) fn receive_request(
         &mut self,
         from: P::Address,
         request: &ClientRequest<'_>,
@@ -739,13 +740,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 
     /// The number of open sessions.
     #[must_use]
-    pub fn session_count(&self) -> usize {
+    pub(crate) fn session_count(&self) -> usize {
         self.sessions.len()
     }
 
     /// The number of pending requests.
     #[must_use]
-    pub fn pending_count(&self) -> usize {
+    pub(crate) fn pending_count(&self) -> usize {
         self.pending.len()
     }
 }

@@ -35,9 +35,8 @@ pub(crate) static CRC: Crc<u32, Tables> = Crc::<u32, Tables>::new(&CRC_32_ISO_HD
 
 impl Checksum {
     /// Continues the CRC-32 `sum` over further bytes. That of no bytes is zero.
-    #[doc(hidden)] // For coracle-flash, which thus needs no table of its own.
     #[must_use]
-    pub fn extend(sum: u32, bytes: &[u8]) -> u32 {
+    pub(crate) fn extend(sum: u32, bytes: &[u8]) -> u32 {
         let mut digest = CRC.digest_with_initial((!sum).reverse_bits());
         digest.update(bytes);
         digest.finalize()

@@ -22,7 +22,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use coracle_server::limits::{MAX_NODES, MAX_SESSIONS};
+use coracle_server::internal::limits::{MAX_NODES, MAX_SESSIONS};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::faults::Probability;

@@ -22,8 +22,7 @@ use crate::hold::GuardArguments;
 use crate::hold::HoldArguments;
 use crate::hold::holds::HoldsArguments;
 use crate::local::cluster::ClusterArguments;
-use crate::node::NodeArguments;
-use crate::node::environment;
+use crate::node::{NodeArguments, environment};
 use crate::operate::backup::BackupArguments;
 use crate::operate::health::HealthArguments;
 #[cfg(feature = "etcd")]

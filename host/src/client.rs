@@ -16,6 +16,7 @@ use std::process::ExitCode;
 
 use coracle_machines::store::Query;
 use coracle_server::Session;
+use coracle_server::internal::SessionInternals;
 use coracle_store::Client;
 
 use crate::settings::key;

@@ -21,7 +21,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use coracle::{NodeId, Ticks};
-use coracle_server::{Filter, Way, duration};
+use coracle_server::internal::{Filter, Way, duration};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 

@@ -33,7 +33,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use coracle_server::duration;
+use coracle_server::internal::duration;
 use coracle_store::Client;
 use coracle_store::lock::{LONGEST_HOLD, SHORTEST_HOLD};
 

@@ -31,9 +31,12 @@ use coracle_disk::DiskError;
 #[cfg(feature = "http")]
 use coracle_http::Tap;
 use coracle_machines::store::{Query, Response};
-use coracle_server::Elsewhere;
-use coracle_server::address::{address_like, listen_address};
-use coracle_server::{End, Failure, Handle, Roster, Server, ThreadMachine, Traffic};
+use coracle_server::address::listen_address;
+use coracle_server::internal::address::address_like;
+use coracle_server::internal::{
+    Elsewhere, Roster, ServerInternals, StepsInternals, ThreadMachine, Traffic,
+};
+use coracle_server::{End, Failure, Handle, Server};
 use coracle_store::internal::StoreSettings as _;
 use coracle_store::{Store, Watches};
 use log::{Level, info, log, warn};

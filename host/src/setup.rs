@@ -21,14 +21,13 @@ mod site;
 pub mod survey;
 mod unit;
 
-use std::fs;
-use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
+use std::{fs, io};
 
 use clap::Args;
-use coracle_server::duration;
+use coracle_server::internal::duration;
 
 use crate::settings::config_file::{ConfigFile, Machine};
 use crate::settings::machines::check_name;

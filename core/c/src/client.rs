@@ -2,6 +2,7 @@
 
 use core::ffi::{c_int, c_void};
 
+use coracle::internal::ClientInternals;
 use coracle::{
     Checksum, Client, ClientEvent, ClientSetupError, ClusterId, Fate, Outcome, Server, StartError,
     Ticks,

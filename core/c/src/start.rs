@@ -3,6 +3,7 @@
 use core::mem::MaybeUninit;
 
 use coracle::{Checksum, NodeId, Setup};
+use coracle_flash::internal::FlashInternals;
 use coracle_flash::{Flash, Ring, StartError};
 
 use crate::capacities::{DATAGRAM_BYTES, MEMBERS};

@@ -1,9 +1,8 @@
 //! The storage of a node: nothing, memory for snapshots, or flash.
 
-use coracle::internal::Upcoming;
 use coracle::{
     Contents, HardState, Persisted, Place, Receipt, SaveOutcome, Saving, Snapshot, SnapshotName,
-    Staging, Storage, VolatileSnapshots, Write,
+    Staging, Storage, Upcoming, VolatileSnapshots, Write,
 };
 use coracle_flash::{Flash, FlashError, Wear};
 

@@ -2,10 +2,9 @@
 
 mod prepare;
 
-use coracle::internal::Upcoming;
 use coracle::{
     Contents, EntryId, Full, HardState, Index, Persisted, Place, Receipt, SaveOutcome, Saving,
-    Sink, Snapshot, SnapshotName, Staging, Storage, Summary, Write,
+    Sink, Snapshot, SnapshotName, Staging, Storage, Summary, Upcoming, Write,
 };
 use embedded_storage::nor_flash::NorFlash;
 

@@ -10,6 +10,7 @@
 //!
 //! Each starts on a word boundary. A mark is written after everything that it confirms.
 
+use coracle::internal::ChecksumInternals;
 use coracle::{
     Checksum, ClusterId, EntryId, Epoch, HardState, Incarnation, Index, MemberId, NodeId, Seal,
     Term,

@@ -190,6 +190,8 @@ mod area;
 mod error;
 mod flash;
 mod format;
+#[doc(hidden)]
+pub mod internal;
 mod layout;
 mod log;
 mod medium;

@@ -18,7 +18,7 @@ use crate::layout::Layout;
 use crate::medium::bytes_of;
 use crate::ring::Ring;
 
-type Started<T, F> = Result<T, StartError<<F as ErrorType>::Error>>;
+pub(crate) type Started<T, F> = Result<T, StartError<<F as ErrorType>::Error>>;
 
 impl<F: NorFlash> Flash<F> {
     /// Starts a node from its flash. If the flash is empty, the node is new. Otherwise it resumes
@@ -134,8 +134,11 @@ impl<F: NorFlash> Flash<F> {
     }
 
     /// The stored state other than the entries. The members are read into `buffer`.
-    #[doc(hidden)] // For coracle-c.
-    pub fn saved<'b>(&mut self, found: &Recovered, buffer: &'b mut [u8]) -> Started<Saved<'b>, F> {
+    pub(crate) fn saved<'b>(
+        &mut self,
+        found: &Recovered,
+        buffer: &'b mut [u8],
+    ) -> Started<Saved<'b>, F> {
         let Recovered { hard, base, snapshot, .. } = *found;
         Ok(Saved {
             hard,

@@ -39,6 +39,8 @@ fn seeded() -> proptest::prelude::ProptestConfig {
 mod affine;
 mod bytes;
 mod integer;
+#[doc(hidden)]
+pub mod internal;
 mod key_value;
 mod machine;
 pub mod store;

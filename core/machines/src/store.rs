@@ -11,11 +11,11 @@
 mod backup;
 mod blob;
 mod list;
-mod room;
+pub(crate) mod room;
+pub(crate) mod rules;
 mod small;
-mod takeover;
+pub(crate) mod takeover;
 
-use coracle::Time;
 use heapless::Vec;
 use serde::{Deserialize, Serialize};
 
@@ -24,9 +24,10 @@ use crate::{bytes, integer::Integer, machine::Refusal};
 pub use backup::{BACKUP_CHUNK_BYTES, BackupReply, BackupStep};
 pub use blob::Blob;
 pub use list::List;
-pub use room::{LOCK_MARKER, is_lock_key};
+use room::{LOCK_MARKER, is_lock_key};
+use rules::{deadline, is_listed};
 pub use small::SmallStore;
-pub use takeover::{Takeover, lease_limit};
+use takeover::{Takeover, lease_limit};
 
 /// The maximum length of a key, in bytes.
 pub const MAX_KEY_BYTES: usize = 512;
@@ -368,22 +369,6 @@ pub enum Life {
     Span(u64),
     /// Until this lease expires or is revoked.
     Lease(LeaseId),
-}
-
-/// The expiry time of a key that is set at `now` for `span` milliseconds. It allows for 1 % of
-/// clock drift, so that nothing expires early.
-#[must_use]
-pub const fn deadline(now: Time, span: u64) -> Time {
-    now.plus(span.saturating_add(span / 100).saturating_add(1))
-}
-
-/// Whether lists and watches of `prefix` include this key.
-///
-/// Keys that start with a zero byte are internal, such as those of locks. Only a prefix that starts
-/// with a zero byte matches them.
-#[must_use]
-pub fn is_listed(key: &[u8], prefix: &[u8]) -> bool {
-    key.starts_with(prefix) && (!prefix.is_empty() || key.first() != Some(&0))
 }
 
 /// The response to a command.

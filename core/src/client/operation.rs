@@ -29,7 +29,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     /// # Errors
     /// [`StartError`]: nothing was started. A cancelled command can no longer be retried, unless
     /// the error is `Busy` or `Exhausted`.
-    pub fn command_with(
+    pub(crate) fn command_with(
         &mut self,
         write: impl FnOnce(&mut [u8]) -> Option<usize>,
     ) -> Result<(), StartError> {
@@ -50,7 +50,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     ///
     /// # Errors
     /// See [`Client::command_with`].
-    pub fn query_with(
+    pub(crate) fn query_with(
         &mut self,
         write: impl FnOnce(&mut [u8]) -> Option<usize>,
     ) -> Result<(), StartError> {
@@ -102,7 +102,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     ///
     /// # Errors
     /// [`StartError`]: nothing has changed.
-    pub fn admin_in_term(
+    pub(crate) fn admin_in_term(
         &mut self,
         server: Option<usize>,
         admin: Admin,

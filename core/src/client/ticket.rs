@@ -3,11 +3,9 @@
 use rand_core::Rng;
 use serde::{Deserialize, Serialize};
 
-use super::request;
-use super::{Active, Client, Kind, Phase, Session, StartError};
+use super::{Active, Client, Kind, Phase, Session, StartError, request};
 use crate::bytes::copy;
-use crate::encode::derived;
-use crate::encode::encode;
+use crate::encode::{derived, encode};
 use crate::seal::Seal;
 use crate::types::{ClientId, Epoch, SessionId};
 use crate::wire::MAX_NUMBER;
@@ -102,7 +100,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     /// Leaves the next 2^20 request numbers to the clients that resume this one's ticket. They have
     /// its id, so only the number tells a reply to them from one to its next operation. Does
     /// nothing during an operation.
-    pub fn skip_numbers(&mut self) {
+    pub(crate) fn skip_numbers(&mut self) {
         if self.is_idle() {
             self.number = self.number.saturating_add(RESUMERS_NUMBERS).min(MAX_NUMBER);
         }
@@ -110,7 +108,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
 
     /// Draws a new id, so that the next command opens a new session. A cancelled command can no
     /// longer be retried. Does nothing during an operation.
-    pub fn leave_session(&mut self) {
+    pub(crate) fn leave_session(&mut self) {
         if self.is_idle() {
             self.phase = Phase::Idle;
             self.drop_session();

@@ -39,20 +39,18 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Tells the successor again to campaign, if a transfer is in progress.
     ///
     /// Every heartbeat does so too. Use it when the node will stop before its next heartbeat.
-    pub fn repeat_transfer(&mut self) {
+    pub(crate) fn repeat_transfer(&mut self) {
         self.raft.repeat_timeout_now();
     }
 
     /// Whether a restart would forget that some durable entries are committed.
-    #[doc(hidden)] // For `coracle-server`.
     #[must_use]
-    pub fn has_unstored_commit(&self) -> bool {
+    pub(crate) fn has_unstored_commit(&self) -> bool {
         self.raft.has_unstored_commit()
     }
 
     /// Has the next poll write the commit index. No message waits for that.
-    #[doc(hidden)] // For `coracle-server`.
-    pub fn store_commit(&mut self) {
+    pub(crate) fn store_commit(&mut self) {
         self.raft.store_commit();
     }
 
@@ -64,7 +62,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     ///
     /// # Errors
     /// [`TransferError`]: nothing has changed.
-    pub fn nominate(&mut self, to: NodeId) -> Result<(), TransferError> {
+    pub(crate) fn nominate(&mut self, to: NodeId) -> Result<(), TransferError> {
         self.raft.transfer_to(Some(to), false).map(drop)
     }
 
@@ -72,14 +70,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     ///
     /// A witness's refusal does not say why. With this report, a server that lacks the entry knows
     /// that it cannot get that vote: it halts once all newer logs are lost, and allows a recovery.
-    pub fn report_witness(&mut self, witness: MemberId, seen: EntryId) {
+    pub(crate) fn report_witness(&mut self, witness: MemberId, seen: EntryId) {
         self.raft.report_witness(witness, seen);
     }
 
     /// Judges the committed members of a leader that a majority has just confirmed. `address` is
     /// where they reach this node, and `waits` says whether it waits for an operator to add it.
-    #[doc(hidden)] // For `coracle-server`.
-    pub fn confirm_members(
+    pub(crate) fn confirm_members(
         &mut self,
         members: &[Member],
         address: &Address,

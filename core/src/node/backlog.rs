@@ -10,7 +10,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// A driver with a slow state machine pauses when its turn has lasted long enough, polls until
     /// `None`, serves its socket and its timers, and resumes without waiting. Reads wait until
     /// their index is applied, and the log's capacity bounds the backlog.
-    pub const fn pause_applying(&mut self, is_paused: bool) {
+    pub(crate) const fn pause_applying(&mut self, is_paused: bool) {
         self.is_apply_paused = is_paused;
     }
 

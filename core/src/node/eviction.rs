@@ -33,14 +33,14 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     Node<P, MEMBERS, SESSIONS, PENDING>
 {
     /// The open sessions as of the last applied entry, by ascending id.
-    pub fn sessions(&self) -> impl Iterator<Item = OpenSession> {
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = OpenSession> {
         self.sessions.iter()
     }
 
     /// The leader's limit on sessions when it last opened one. `None` until this node has applied
     /// such an entry.
     #[must_use]
-    pub const fn session_limit(&self) -> Option<usize> {
+    pub(crate) const fn session_limit(&self) -> Option<usize> {
         self.sessions.last_limit
     }
 
@@ -75,7 +75,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Like [`sessions`](Self::sessions), but with the effect of the entries that are not applied
     /// yet, except for evictions. Only as many of the newest count as clients can have in flight.
     #[must_use]
-    pub fn sessions_after_log(&self) -> Vec<OpenSession> {
+    pub(crate) fn sessions_after_log(&self) -> Vec<OpenSession> {
         let mut table: Vec<_> = self.sessions().collect();
         // A client with an unused session gets the same one again.
         let mut unused: Vec<_> = (table.iter().enumerate())

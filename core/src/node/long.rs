@@ -113,26 +113,26 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 
     /// The longest client command that fits one entry.
     #[must_use]
-    pub fn short_command_limit(&self) -> usize {
+    pub(crate) fn short_command_limit(&self) -> usize {
         self.raft.command_limit().saturating_sub(SESSION_BYTES_MAX)
     }
 
     /// The number of parts that this node has proposed. It grows while long commands make progress.
     #[must_use]
-    pub const fn parts_proposed(&self) -> u64 {
+    pub(crate) const fn parts_proposed(&self) -> u64 {
         self.long.parts_proposed
     }
 
     /// Whether this session is open, as of the last applied entry.
     #[must_use]
-    pub fn has_session(&self, session: SessionId) -> bool {
+    pub(crate) fn has_session(&self, session: SessionId) -> bool {
         self.sessions.client(session).is_some()
     }
 
     /// Whether this is the session's latest command, and is known to be in the log. A command that
     /// is proposed next is then applied after it.
     #[must_use]
-    pub fn has_proposed(&self, session: SessionId, sequence: u64) -> bool {
+    pub(crate) fn has_proposed(&self, session: SessionId, sequence: u64) -> bool {
         let is_alive = |entry: EntryId| self.raft.term_at(entry.index) == Some(entry.term);
         let client = self.sessions.client(session);
         client
@@ -143,7 +143,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 
     /// Handles the retry of a command without its bytes, which need not be sent again if the node
     /// already has them. Returns false, and does nothing, if they are needed.
-    pub fn repeat_command(&mut self, from: P::Address, request: &ClientRequest<'_>) -> bool {
+    pub(crate) fn repeat_command(&mut self, from: P::Address, request: &ClientRequest<'_>) -> bool {
         let Want::Command { session, sequence, .. } = request.request.want else { return false };
         let is_known = request.route.epoch != self.raft.hard_state().epoch
             || self.has_proposed(session, sequence)
@@ -204,7 +204,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     ///
     /// If the members have changed before the first part, it answers the command with `Busy`
     /// instead. Returns whether it has done either.
-    pub fn propose_parts(&mut self) -> bool {
+    pub(crate) fn propose_parts(&mut self) -> bool {
         let Some(mut run) = self.long.run.take() else { return false };
         if self.raft.role() != RoleName::Leader || self.raft.term() != run.term {
             return false;

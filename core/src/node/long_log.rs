@@ -42,7 +42,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     ///
     /// # Errors
     /// [`RecoverError::CannotApply`]. The node must not be used, and its storage is unchanged.
-    pub fn replay_loaded(&mut self) -> Result<(), RecoverError> {
+    pub(crate) fn replay_loaded(&mut self) -> Result<(), RecoverError> {
         self.apply_loaded(false)
     }
 
@@ -83,7 +83,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     ///
     /// A leader whose log is full hands over if its snapshot takes long. For a large state that is
     /// futile, since a successor would take just as long.
-    pub fn report_snapshot_progress(&mut self) {
+    pub(crate) fn report_snapshot_progress(&mut self) {
         self.raft.on_snapshot_progress();
     }
 

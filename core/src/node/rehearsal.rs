@@ -51,9 +51,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 {
     /// Whether [`poll`](Self::poll) has committed entries to apply, as opposed to waiting for
     /// another thread.
-    #[doc(hidden)] // For coracle-server.
     #[inline]
-    pub fn has_backlog(&self) -> bool {
+    pub(crate) fn has_backlog(&self) -> bool {
         let applied = self.raft.applied();
         applied < self.raft.commit()
             && !self.raft.is_restoring()
@@ -61,37 +60,32 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 
     /// Whether another thread has the state, so that it cannot be read.
-    #[doc(hidden)] // For coracle-server.
     #[inline]
-    pub fn is_state_away(&self) -> bool {
+    pub(crate) fn is_state_away(&self) -> bool {
         self.raft.is_restoring()
             || self.machine.offload().is_away()
             || self.machine.offload().is_importing()
     }
 
     /// The state machine, to pass it the results of its other thread.
-    #[doc(hidden)] // For coracle-server.
-    pub const fn machine_mut(&mut self) -> &mut P::Machine {
+    pub(crate) const fn machine_mut(&mut self) -> &mut P::Machine {
         &mut self.machine
     }
 
     /// Lets the node's condition tell whether the other thread imports a snapshot or hangs.
-    #[doc(hidden)] // For coracle-server.
-    pub fn note_machine_lag(&mut self) {
+    pub(crate) fn note_machine_lag(&mut self) {
         let is_behind =
             self.machine.offload().is_importing() || self.machine.offload().stalled_for().is_some();
         self.raft.set_machine_behind(is_behind);
     }
 
     /// From now on, the node promotes no server but this one.
-    #[doc(hidden)] // For coracle-server.
-    pub const fn approve_recruit(&mut self, recruit: Option<MemberId>) {
+    pub(crate) const fn approve_recruit(&mut self, recruit: Option<MemberId>) {
         self.raft.approve(recruit);
     }
 
     /// Takes the snapshot that has waited for the state machine, or any if one `is_due`.
-    #[doc(hidden)] // For coracle-server.
-    pub fn resume_snapshot(&mut self, is_due: bool) {
+    pub(crate) fn resume_snapshot(&mut self, is_due: bool) {
         if self.rehearsal.is_compaction_deferred {
             self.compact_now();
         } else if is_due && !self.has_stopped && self.raft.can_save_snapshot() {

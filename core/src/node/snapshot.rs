@@ -6,11 +6,10 @@ use rand_core::Rng;
 use super::{Node, NodeError, Platform, ResponseOf, Sessions, state};
 use crate::configuration::MembersBuffer;
 use crate::log::Memory;
-use crate::machine::StateMachine;
 #[cfg(feature = "alloc")]
 #[cfg(feature = "alloc")]
 use crate::machine::offload::Offload;
-use crate::machine::{BadSnapshot, Full, Sink, Source};
+use crate::machine::{BadSnapshot, Full, Sink, Source, StateMachine};
 use crate::raft::{Install, Piece, SendChunk, Submitted};
 use crate::seal::{CRC, Seal};
 use crate::snapshot::{Head, Snapshot, SnapshotName};
@@ -117,15 +116,14 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Takes a snapshot that replaces all applied entries, unless that must wait. Returns whether a
     /// snapshot is being saved.
     #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
-    pub fn compact_now(&mut self) -> bool {
+    pub(crate) fn compact_now(&mut self) -> bool {
         self.rehearsal.is_compaction_deferred = false;
         if !self.has_stopped && self.raft.can_save_snapshot() {
             match self.save(self.raft.applied()) {
                 Ok(Some(Saving::Done(outcome))) => self.saved(outcome),
                 Ok(Some(Saving::Submitted)) => {}
                 Ok(None) => {
-                    self.rehearsal.is_compaction_deferred = self.machine.offload().runs_ahead()
+                    self.rehearsal.is_compaction_deferred = self.machine.offload().runs_ahead();
                 }
                 Err(error) => self.failure = Some(error),
             }
@@ -168,7 +166,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 
     /// Shortens the current delay after a refused snapshot, an election timeout, to at most
     /// `longest`.
-    pub fn limit_snapshot_delay(&mut self, longest: Ticks) {
+    pub(crate) fn limit_snapshot_delay(&mut self, longest: Ticks) {
         self.raft.limit_snapshot_delay(longest);
     }
 

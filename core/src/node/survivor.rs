@@ -132,7 +132,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Whether this state machine can decode an entry. False for a command of another state
     /// machine, or of a later version. Of a part of a long command, only the form is checked.
     #[must_use]
-    pub fn can_decode(machine: &P::Machine, entry: &Entry<'_>) -> bool {
+    pub(crate) fn can_decode(machine: &P::Machine, entry: &Entry<'_>) -> bool {
         if entry.kind != EntryKind::Command {
             return true;
         }

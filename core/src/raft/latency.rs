@@ -98,32 +98,28 @@ impl Latency {
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// The longer of a round trip to the voters and the write of the last vote (section 5.6), or
     /// zero.
-    #[doc(hidden)] // For the simulator.
     #[must_use]
-    pub const fn broadcast_time(&self) -> Ticks {
+    pub(crate) const fn broadcast_time(&self) -> Ticks {
         self.latency.broadcast()
     }
 
     /// The most that a leader's quorum check allows for a follower that answers in bursts.
-    #[doc(hidden)] // For the simulator.
     #[must_use]
-    pub fn burst_allowance(&self) -> Ticks {
+    pub(crate) fn burst_allowance(&self) -> Ticks {
         let followers = (0..self.links.len()).filter_map(|peer| self.role.progress(peer));
         let allowances = followers.map(|progress| progress.bursts.allowance(&self.options.timing));
         allowances.max().unwrap_or_default()
     }
 
     /// A round trip to the voters, or zero.
-    #[doc(hidden)] // For `coracle-server`.
     #[must_use]
-    pub const fn round_trip_time(&self) -> Ticks {
+    pub(crate) const fn round_trip_time(&self) -> Ticks {
         self.latency.round_trip
     }
 
     /// How long the storage usually takes for a write, or zero.
-    #[doc(hidden)] // For `coracle-server`.
     #[must_use]
-    pub const fn storage_latency(&self) -> Ticks {
+    pub(crate) const fn storage_latency(&self) -> Ticks {
         self.latency.write
     }
 

@@ -152,7 +152,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// so that the followers' writes do not wait for the leader's.
     #[inline]
     #[must_use]
-    pub fn is_write_next(&self) -> bool {
+    pub(crate) fn is_write_next(&self) -> bool {
         matches!(self.next_action(true), Some(Next::Persist))
     }
 

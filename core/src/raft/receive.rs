@@ -104,9 +104,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     ///
     /// This checks only the header. Before learning addresses from it, verify the rest with
     /// [`decode`](crate::wire::decode).
-    #[doc(hidden)] // For `coracle-server`.
     #[must_use]
-    pub fn sender(&self, datagram: &[u8]) -> Option<NodeId> {
+    pub(crate) fn sender(&self, datagram: &[u8]) -> Option<NodeId> {
         let (header, kind, _) = Header::read(datagram).ok()?;
         match header.route {
             Route::Tagged(tag) => Some(self.links.iter().find(|link| link.has_tag(tag))?.id),

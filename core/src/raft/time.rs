@@ -47,9 +47,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// The time until this node starts its next campaign, and the timeout that it has drawn. `None`
     /// for a leader or a blank node.
-    #[doc(hidden)] // For `coracle-http`.
     #[must_use]
-    pub fn election_timer(&self) -> Option<(Ticks, Ticks)> {
+    pub(crate) fn election_timer(&self) -> Option<(Ticks, Ticks)> {
         let deadline = match &self.role {
             Role::Follower(follower) => self.election_at(follower),
             Role::PreCandidate(campaign) | Role::Candidate(campaign) => {

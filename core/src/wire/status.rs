@@ -16,7 +16,7 @@ impl Status {
     /// Decodes the status in a reply. Returns `None` if the bytes are not one. Later versions may
     /// append fields, which are ignored.
     #[must_use]
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (_, rest) = postcard::take_from_bytes::<Brief<Counters>>(bytes).ok()?;
         let brief: Brief<Counters> = derived(bytes.get(..bytes.len().checked_sub(rest.len())?)?)?;
         let mut status = brief.into_status();
@@ -29,7 +29,7 @@ impl Status {
 
     /// The payload, with the details if the request has asked for them.
     #[inline(always)]
-    pub fn payload(&self, with_details: bool) -> impl Serialize {
+    pub(crate) fn payload(&self, with_details: bool) -> impl Serialize {
         (Brief::of(self), Trailing(with_details.then(|| Details::of(self))))
     }
 }

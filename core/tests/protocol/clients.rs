@@ -4,9 +4,9 @@ mod servers;
 mod sessions;
 mod timeouts;
 
-use coracle::message::{Answer, Message, Reply};
+use coracle::internal::message::{Answer, Message, Reply};
+use coracle::internal::wire::{self, ClientRoute, Header, Route};
 use coracle::rand_core::Rng;
-use coracle::wire::{self, ClientRoute, Header, Route};
 use coracle::{
     Checksum, Client, ClientEvent, ClientOptions, ClusterId, Epoch, NodeId, Server, Ticks,
 };

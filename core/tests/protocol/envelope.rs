@@ -3,10 +3,11 @@
 use self::processes::{
     BEAT, Process, SECRET, Sent, answer, deliver, meet, members, request, say, tick, understands,
 };
-use coracle::message::{Admin, Want};
+use coracle::internal::message::Want;
+use coracle::internal::wire;
 use coracle::{
-    Address, Change, Checksum, Destination, ENVELOPE_BYTES, ENVELOPE_FRONT, Envelope, Epoch, Key,
-    KeyError, MEETING_BYTES, NodeId, Opened, Refused, Ticks, wire,
+    Address, Admin, Change, Checksum, Destination, ENVELOPE_BYTES, ENVELOPE_FRONT, Envelope, Epoch,
+    Key, KeyError, MEETING_BYTES, NodeId, Opened, Refused, Ticks,
 };
 
 mod meetings;

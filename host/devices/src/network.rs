@@ -7,8 +7,8 @@ pub use filter::{Filters, Passage, Sieve};
 use std::fmt;
 
 use coracle::Checksum;
-use coracle::message::Message;
-use coracle::wire::decode;
+use coracle::internal::message::Message;
+use coracle::internal::wire::decode;
 
 use crate::chance::Chance;
 use crate::queue::Micros;

@@ -99,8 +99,7 @@ impl<F: Files> Disk<F> {
     }
 
     /// Like [`open`](Self::open), but may leave the entries on the disk.
-    #[doc(hidden)] // For `coracle-server`.
-    pub fn open_loading(
+    pub(crate) fn open_loading(
         load: Load,
         files: F,
         identity: Identity,
@@ -128,7 +127,7 @@ impl<F: Files> Disk<F> {
     ///
     /// # Errors
     /// [`DiskError`]. Nothing has changed, unless a write failed.
-    pub fn open_stepped(
+    pub(crate) fn open_stepped(
         files: F,
         identity: Identity,
         options: Options,
@@ -137,8 +136,7 @@ impl<F: Files> Disk<F> {
     }
 
     /// Like [`open_stepped`](Self::open_stepped), but may leave the entries on the disk.
-    #[doc(hidden)] // For `coracle-server`.
-    pub fn open_stepped_loading(
+    pub(crate) fn open_stepped_loading(
         load: Load,
         files: F,
         identity: Identity,
@@ -252,7 +250,7 @@ impl<F: Files> Disk<F> {
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub fn gather(
+    pub(crate) fn gather(
         &mut self,
         name: SnapshotName,
         offset: u64,
@@ -299,14 +297,13 @@ impl<F: Files> Disk<F> {
     /// snapshot is larger than that. Snapshots then cost in proportion to the entries.
     ///
     /// Call it again after each start.
-    pub const fn allow_long_log(&mut self, log_bytes: u64) {
+    pub(crate) const fn allow_long_log(&mut self, log_bytes: u64) {
         self.growth.memory = Some(log_bytes);
     }
 
     /// Keeps a long log of up to `bytes` however small the snapshot is, and asks for a snapshot only
     /// to replace a damaged segment. Call [`allow_long_log`](Self::allow_long_log) too.
-    #[doc(hidden)] // For `coracle-server`.
-    pub fn expect_checkpoints(&mut self, bytes: u64) {
+    pub(crate) fn expect_checkpoints(&mut self, bytes: u64) {
         self.growth.fixed_budget = Some(bytes);
         // The first segment begins before any entry is written.
         self.shared.want_long_log(self.growth.space_wanted(), self.growth.budget());
@@ -316,8 +313,7 @@ impl<F: Files> Disk<F> {
     ///
     /// # Errors
     /// If the snapshot cannot be opened.
-    #[doc(hidden)] // For `coracle-server`.
-    pub fn reader_of_last(&self, bytes: u64) -> Result<SnapshotReader<F>, DiskError> {
+    pub(crate) fn reader_of_last(&self, bytes: u64) -> Result<SnapshotReader<F>, DiskError> {
         let length = self.growth.snapshot_bytes();
         let mut reader = self.open_snapshot(length)?;
         reader.reading.skip(length.saturating_sub(bytes));
@@ -326,14 +322,14 @@ impl<F: Files> Disk<F> {
 
     /// Whether [`allow_long_log`](Self::allow_long_log) was called.
     #[must_use]
-    pub const fn allows_long_log(&self) -> bool {
+    pub(crate) const fn allows_long_log(&self) -> bool {
         self.growth.memory.is_some()
     }
 
     /// Whether the directory had a long log when it was opened. Its node must then be started with
     /// [`raft`](Self::raft) and [`Recovered::replay`], as [`start_node`](Disk::start_node) does.
     #[must_use]
-    pub const fn needs_replay(&self) -> bool {
+    pub(crate) const fn needs_replay(&self) -> bool {
         self.was_long
     }
 
@@ -353,7 +349,7 @@ impl<F: Files> Disk<F> {
     /// Frees the file and the memory of an abandoned incoming snapshot, without blocking. Call it
     /// only while [`coracle::Raft::is_receiving_snapshot`] is false, as
     /// [`tell_node`](Self::tell_node) does.
-    pub fn discard_staged(&mut self) {
+    pub(crate) fn discard_staged(&mut self) {
         if let Some(Incoming { staged, file, .. }) = self.incoming.take() {
             // The other thread must be the last to hold the file, which may be slow to close.
             drop(staged);
@@ -364,15 +360,14 @@ impl<F: Files> Disk<F> {
 
     /// Whether the restore of a leader's snapshot has read more of it since the last call. Writes wait
     /// for that restore, so this tells a busy disk from one that hangs.
-    #[doc(hidden)] // For `coracle-server`.
     #[must_use]
-    pub fn take_restore_progress(&self) -> bool {
+    pub(crate) fn take_restore_progress(&self) -> bool {
         matches!(&self.kept, Some(KeptSnapshot::Staged(staged)) if staged.take_progress())
     }
 
     /// Returns the reason that entries could not be read for a follower, once. The node carries on: the
     /// follower gets a snapshot, and a new one replaces the damaged segment.
-    pub fn take_damage(&mut self) -> Option<DiskError> {
+    pub(crate) fn take_damage(&mut self) -> Option<DiskError> {
         self.entries.damage.take()
     }
 
@@ -386,7 +381,7 @@ impl<F: Files> Disk<F> {
     ///
     /// # Errors
     /// If the snapshot is unreadable or corrupt. A new one can still be saved.
-    pub fn read_soon(&mut self, offset: u64, into: &mut [u8]) -> Result<bool, DiskError> {
+    pub(crate) fn read_soon(&mut self, offset: u64, into: &mut [u8]) -> Result<bool, DiskError> {
         let read = match &mut self.kept {
             Some(KeptSnapshot::File(file)) => file.read_within(MAX_WAIT, offset, into),
             Some(KeptSnapshot::Staged(staged)) => staged.read(offset, into).map(|()| true),

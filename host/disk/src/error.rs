@@ -1,8 +1,7 @@
 //! Storage errors, and their remedies.
 
-use std::fmt;
-use std::io;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use coracle::{RecoverError, SetupError};
 

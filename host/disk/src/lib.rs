@@ -120,6 +120,8 @@ mod error;
 mod files;
 mod format;
 mod growth;
+#[doc(hidden)]
+pub mod internal;
 mod label;
 mod later;
 mod log;
@@ -144,30 +146,11 @@ mod system;
 mod witness;
 mod writer;
 
-pub use ballot::{Ballot, Ballots};
 pub use disk::{Disk, News};
-pub use entry::{Stored, walk};
 pub use error::{Damage, DiskError, RaftError, StartError};
-pub use files::{Directory, File, Files, ReadOnly};
-pub use format::{Identity, VERSION};
-#[doc(hidden)] // For `coracle-host`.
-pub use label::Label;
+pub use files::{Directory, File, Files};
+pub use format::Identity;
 pub use later::Later;
-pub use medium::{Batch, Medium};
-#[doc(hidden)] // For `coracle-server`.
-pub use names::DATABASE;
-#[doc(hidden)] // For `coracle-server` and `coracle-host`.
-pub use names::is_ignored;
 pub use options::Options;
-pub use plan::Plan;
-#[doc(hidden)] // For `coracle-server`.
-pub use recovered::Load;
 pub use recovered::{Kept, Recovered, Summary};
-#[doc(hidden)] // For `coracle-server`.
-pub use replay::Replay;
-pub use set_aside::set_aside;
 pub use snapshot::SnapshotReader;
-pub use stepper::Stepper;
-#[doc(hidden)] // For `coracle-host`.
-pub use system::sync_directory;
-pub use witness::WitnessDisk;

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use coracle::internal::NodeInternals;
 use coracle::{Index, Node, Part, Platform, RaftOf};
 
 use crate::disk::Disk;
@@ -31,8 +32,7 @@ struct Room {
 impl<F: Files> Disk<F> {
     /// Frees `recovered`, and returns what [`Recovered::replay`] would have applied. Its entries
     /// need not be loaded.
-    #[doc(hidden)] // For `coracle-server`.
-    pub fn prepare_replay(&self, recovered: Recovered) -> Replay {
+    pub(crate) fn prepare_replay(&self, recovered: Recovered) -> Replay {
         let Recovered { hard, base, last, .. } = recovered;
         Replay {
             runs: Box::new(self.entries.runs(base.index, last.index)),

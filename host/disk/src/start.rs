@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use coracle::internal::RaftInternals;
 use coracle::rand_core::Rng;
 use coracle::{
     Memory, Node, NodeId, Options as NodeOptions, Platform, Raft, RaftOf, RecoverError, Seal,

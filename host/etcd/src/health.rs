@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coracle_server::internal::HandleInternals;
 use coracle_store::Store;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use hyper::{StatusCode, Uri};

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use coracle_machines::store::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Response};
+use coracle_server::internal::HandleInternals;
 use coracle_store::Store;
 use coracle_store::internal::mvcc::{Archive, Command, Keyspace as _, Outcome, Receipt, Step};
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use coracle_machines::store::{Answer, Response};
-use coracle_server::Submitted;
+use coracle_server::internal::{HandleInternals, Submitted};
 use coracle_store::Store;
 use coracle_store::internal::mvcc::{self, Command, Keyspace as _, MIN_LEASE_ID, MIN_SPAN};
 

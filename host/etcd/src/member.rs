@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use coracle::Epoch;
 use coracle_machines::store::Response;
-use coracle_server::{Handle, HostNode, Submission, Submitted, View};
+use coracle_server::internal::{HandleInternals, HostNode, Submission, Submitted};
+use coracle_server::{Handle, View};
 use coracle_store::internal::mvcc::{Command, Keyspace as _};
 use coracle_store::{Refusal, Store};
 use tokio::sync::{Semaphore, watch};

@@ -1,5 +1,6 @@
 //! Searches the history and large ranges without holding up the thread that serves all requests.
 
+use coracle_server::internal::HandleInternals;
 use coracle_store::internal::mvcc::{Archive, Keyspace as _};
 use tokio::task::{JoinSet, spawn_blocking};
 

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 
 use coracle::NodeId;
-use coracle_server::{Counted, Handle, Session};
+use coracle_server::internal::Counted;
+use coracle_server::{Handle, Session};
 use coracle_store::Store;
 
 use crate::scene::Scene;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::task::Wake;
 
 use coracle_server::Handle;
+use coracle_server::internal::HandleInternals;
 use coracle_store::Store;
 use futures_util::FutureExt as _;
 use tokio::sync::Notify;
@@ -69,7 +70,7 @@ const MAX_YIELDS: usize = 8;
 mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
-    use coracle_server::Inbox;
+    use coracle_server::internal::Inbox;
 
     use super::*;
 

@@ -30,7 +30,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use axum::Router;
-use coracle_server::Staleness;
+use coracle_server::internal::Staleness;
 use log::{info, warn};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;

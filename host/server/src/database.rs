@@ -1,10 +1,11 @@
 //! A replicated state in your own database: see [`Database`].
 
 mod backup;
-mod batch;
+pub(crate) mod batch;
 mod bookmarks;
 mod builder;
 mod checkpoints;
+pub(crate) mod commands;
 mod engine;
 mod handle;
 mod keeper;
@@ -13,19 +14,17 @@ mod rows;
 mod start;
 mod version;
 
-use std::marker::PhantomData;
 use std::path::Path;
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 pub use batch::{Batch, Bookmark};
 pub use builder::Builder;
+use commands::Commands;
 pub use handle::DatabaseHandle;
 pub use recovery::{recover, restore};
 pub use rows::{Export, Import};
-
-use crate::service::Service;
 
 /// The result of a database's method. An error from [`apply`](Database::apply) or
 /// [`import`](Database::import) stops the member, and its next start tries again.
@@ -109,30 +108,6 @@ pub trait Database: Send + Sync + Sized + 'static {
 
 /// A client of a [`Database`], for a process that is not a member.
 pub type Remote<D> = crate::Remote<Commands<D>>;
-
-/// The commands of a [`Database`], as a service without a state of its own.
-#[derive(Serialize, Deserialize)]
-#[serde(bound = "")]
-#[doc(hidden)] // For `coracle-testing`, and in the types of `Remote` and `Builder::with`.
-pub struct Commands<D>(PhantomData<fn() -> D>);
-
-impl<D> Clone for Commands<D> {
-    fn clone(&self) -> Self {
-        Self(PhantomData)
-    }
-}
-
-impl<D: Database> Service for Commands<D> {
-    const NAME: &'static str = D::NAME;
-    const RETIRED_FIELDS: &'static [&'static str] = D::RETIRED_FIELDS;
-    const CONVERTED_FIELDS: &'static [&'static str] = D::CONVERTED_FIELDS;
-    type Command = D::Command;
-    type Response = D::Response;
-
-    fn apply(&mut self, _: D::Command) -> D::Response {
-        unreachable!("only `Server::database` runs a database")
-    }
-}
 
 /// Opens the database in a directory.
 type Open<D> = Box<dyn FnOnce(&Path) -> Result<D> + Send>;

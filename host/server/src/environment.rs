@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use coracle::Ticks;
-use coracle_disk::{Ballot, DiskError, Identity, Recovered};
+use coracle_disk::internal::Ballot;
+use coracle_disk::{DiskError, Identity, Recovered};
 use rand_chacha::ChaCha8Rng;
 
 use crate::datagram::Endpoint;
@@ -24,7 +25,6 @@ pub trait Outbox {
     ///
     /// # Errors
     /// If the address cannot be bound. The old socket stays in use.
-    #[doc(hidden)] // For the event loop of this crate.
     fn rebind(&mut self, _address: SocketAddr) -> io::Result<()> {
         Err(io::Error::new(io::ErrorKind::Unsupported, "its socket cannot be replaced"))
     }
@@ -76,7 +76,6 @@ pub trait Environment {
     ///
     /// # Errors
     /// When it cannot be started.
-    #[doc(hidden)] // For the event loop of this crate, and for `coracle-world`.
     fn execute(&mut self, job: Job) -> io::Result<()> {
         job(&mut || true);
         Ok(())

@@ -4,8 +4,7 @@ pub mod refusals;
 
 use std::fmt;
 
-use coracle::message::Refusal;
-use coracle::{EntryId, Fate, Outcome, StartError};
+use coracle::{EntryId, Fate, Outcome, Refusal, StartError};
 use serde::de::DeserializeOwned;
 
 /// Why an operation failed. The two kinds are never mixed.

@@ -6,15 +6,15 @@ pub mod submission;
 mod submitted;
 pub mod view;
 
-use std::fmt;
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::thread::{self, ThreadId};
 use std::time::Duration;
+use std::{fmt, io};
 
+use coracle::internal::RaftInternals;
 use coracle::{StateMachine, Status};
 
 use crate::failure::{Failure, Why};
@@ -127,7 +127,7 @@ impl<M: ThreadMachine> Handle<M> {
 
     /// Starts a command that is given as bytes. It is not ordered with others, so a long one holds up no
     /// short one. A failure of the [`Pending`] itself means that nothing happened, or the member has ended.
-    pub fn submit(&self, submission: Submission) -> Pending<Submitted<M::Response>> {
+    pub(crate) fn submit(&self, submission: Submission) -> Pending<Submitted<M::Response>> {
         let (promise, pending) = self.pending(Failure::Unknown);
         let done = Box::new(|ending: request::Ending<'_>| promise.keep(submitted::command(ending)));
         self.ask(Request::Submit(submission, done));
@@ -136,7 +136,7 @@ impl<M: ThreadMachine> Handle<M> {
 
     /// Sends the leader a query that [renews](StateMachine::is_renewal) something. The query and the
     /// answer are postcard bytes, and the answer's entry has term zero.
-    pub fn begin_renewal_within(
+    pub(crate) fn begin_renewal_within(
         &self,
         limit: Duration,
         query: Vec<u8>,
@@ -183,7 +183,7 @@ impl<M: ThreadMachine> Handle<M> {
     }
 
     /// Like [`begin_read`](Self::begin_read), but passes the whole node, with its epoch and indexes.
-    pub fn begin_read_node<T: Send + 'static>(
+    pub(crate) fn begin_read_node<T: Send + 'static>(
         &self,
         look: impl FnOnce(&HostNode<M>) -> T + Send + 'static,
     ) -> Pending<T> {
@@ -191,7 +191,7 @@ impl<M: ThreadMachine> Handle<M> {
     }
 
     /// Like [`begin_read_node`](Self::begin_read_node), with its own time limit.
-    pub fn begin_read_node_within<T: Send + 'static>(
+    pub(crate) fn begin_read_node_within<T: Send + 'static>(
         &self,
         limit: Duration,
         look: impl FnOnce(&HostNode<M>) -> T + Send + 'static,
@@ -225,8 +225,7 @@ impl<M: ThreadMachine> Handle<M> {
     }
 
     /// Whether this member follows a leader, but is too far behind it to answer a read soon.
-    #[doc(hidden)] // For `coracle-etcd`.
-    pub fn begin_is_far_behind(&self) -> Pending<bool> {
+    pub(crate) fn begin_is_far_behind(&self) -> Pending<bool> {
         self.begin_status_with(|node| {
             node.raft().leader().is_some() && node.raft().is_far_behind()
                 || node.raft().is_restoring()
@@ -248,7 +247,7 @@ impl<M: ThreadMachine> Handle<M> {
     }
 
     /// Calls a function with the node as it is, which may lag behind the cluster. It must not block.
-    pub fn begin_look<T: Send + 'static>(
+    pub(crate) fn begin_look<T: Send + 'static>(
         &self,
         look: impl FnOnce(&HostNode<M>) -> T + Send + 'static,
     ) -> Pending<T> {
@@ -339,7 +338,7 @@ impl<M: ThreadMachine> Handle<M> {
     /// Call [`wake`](Self::wake) after a batch of requests, so that they share a sync and a round of
     /// datagrams. Without that call they wait until something else wakes the member.
     #[must_use]
-    pub fn deferring(&self, on_queued: Waker) -> Self {
+    pub(crate) fn deferring(&self, on_queued: Waker) -> Self {
         Self { on_queued: Some(on_queued), ..self.clone() }
     }
 

@@ -17,17 +17,16 @@ use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use coracle::message::{Admin, AdminAnswer};
 use coracle::{
-    Change, ChangeError, ClientEvent, ClientId, Epoch, Index, NodeId, Outcome, StartError, Status,
-    Ticks,
+    Admin, AdminAnswer, Change, ChangeError, ClientEvent, ClientId, Epoch, Index, NodeId, Outcome,
+    StartError, Status, Ticks,
 };
 use log::debug;
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 use serde::de::DeserializeOwned;
 
-use crate::address::{numeric, server};
+use crate::addressing::{numeric, server};
 use crate::failure::{Failure, ended, is_not_understood, not_started, not_understood, unrelated};
 use crate::guards::probe::{Probe, Probed};
 use crate::limits::DATAGRAM_BYTES;

@@ -90,22 +90,22 @@
 //! # Your own event loop
 //!
 //! [`Server::open`] returns the member as [`Steps`], which a program drives from its own loop.
-//! [`Server::member`] returns it as a [`Member`] without any I/O, for a simulator.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
-pub mod address;
+mod addressing;
 pub mod database;
 mod datagram;
-#[doc(hidden)] // For `coracle-testing`.
-pub mod encoding;
+mod encoding;
 mod environment;
 mod failure;
 mod guards;
 mod handle;
 mod inquiry;
+#[doc(hidden)]
+pub mod internal;
 mod keys;
-pub mod limits;
+mod limits;
 mod member;
 mod platform;
 mod report;
@@ -120,96 +120,31 @@ mod survivor;
 mod text;
 mod transfer;
 mod witness;
-pub mod words;
+mod words;
 mod worker;
 
 pub use database::{Database, DatabaseHandle};
-#[doc(hidden)] // For `coracle-world`.
-pub use environment::Job;
-pub use failure::unknown_answer;
 pub use failure::{Failure, Reason, Why};
 pub use handle::pending::Pending;
 pub use handle::view::View;
 pub use handle::{End, Handle};
 pub use keys::keyring::Keyring;
-#[doc(hidden)] // For `coracle-http`.
-pub use keys::refusals::CertificateFault;
-#[doc(hidden)] // For the files of `coracle-http`.
-pub use keys::reload::FileWatch;
-#[doc(hidden)] // For the program.
-pub use keys::strangers::is_of_member;
-#[doc(hidden)] // For the program.
-pub use member::{contradicted_by, time_to_hear};
-#[doc(hidden)] // For the simulators.
-pub use platform::restore_stored;
-#[doc(hidden)] // For `coracle-store`.
-pub use report::accepted_keys;
-#[doc(hidden)] // For `coracle-store`, `coracle-service`, `coracle-testing` and the program.
-pub use report::diagnosis::{Diagnosis, Urgency};
-pub use report::warnings::outdated;
+#[doc(no_inline)]
+pub use monitoring::*;
 pub use server::Server;
 pub use service::{Remote, Service, ServiceHandle};
 pub use session::Session;
-#[doc(hidden)] // For the locks of `coracle-store`.
-pub use session::{Courier, Delivery};
-#[doc(hidden)] // For the clients of `coracle bench`.
-pub use shell::socket::Socket;
-#[doc(hidden)] // For `coracle restore`.
-pub use storage::STAGING;
-#[doc(hidden)] // For `coracle restore`.
-pub use survivor::move_up;
-#[doc(hidden)] // For `coracle-http`, `coracle-service` and the program.
-pub use text::{duration, unicode};
+pub use shell::steps::Steps;
+pub use survivor::{Restore, recover};
 pub use witness::Witness;
 
-// The rest is documented by topic, and can be imported from the root too.
-#[doc(no_inline)]
-pub use self::{callers::*, observing::*, own_loop::*, recovery::*};
+/// Socket addresses from text.
+pub mod address {
+    pub use crate::addressing::{any_address, listen_address, server};
+}
 
-/// Details of the clients: their transports, tokens and timeouts, and commands as bytes.
-pub mod callers {
-    pub use crate::handle::submission::{Submission, Submitted};
+/// What a [`Session`] learns about a cluster. These types can be imported from the root too.
+pub mod monitoring {
     pub use crate::inquiry::cause::Cause;
-    pub use crate::member::Questions;
-    pub use crate::platform::{HostClient, client, patient_client};
-    pub use crate::session::{InEpoch, Transport};
-    pub use crate::shell::clock::system_clock;
-    pub use crate::text::token::decode as decode_token;
-    pub use crate::witness::Anything;
-}
-
-/// Statuses, member lists and traffic, and hooks that see each datagram.
-pub mod observing {
-    pub use crate::datagram::filter::{Filter, Way};
-    pub use crate::datagram::seen::Seen;
-    pub use crate::datagram::traffic::{Counted, Traffic};
-    pub use crate::keys::refusals::Refusals;
-    pub use crate::keys::reload::Staleness;
-    pub use crate::report::{Elsewhere, Listing, MemberList, Report, Versions, Warning};
-    pub use crate::text::entries::{Describe, content};
-}
-
-/// A member in your own event loop or simulator, and the types that it is built from.
-pub mod own_loop {
-    pub use crate::address::roster::{Naming, Peer, Roster, servers_on};
-    pub use crate::datagram::Endpoint;
-    pub use crate::datagram::seal::FastChecksum;
-    pub use crate::environment::{Environment, Network, Outbox};
-    pub use crate::keys::sealing::{Addressee, ClientSealing, Sealing, Transmit};
-    pub use crate::member::Member;
-    pub use crate::member::inbox::Inbox;
-    pub use crate::platform::{CLUSTER, Host, HostNode, ThreadMachine};
-    pub use crate::shell::event_loop::bind;
-    pub use crate::shell::socket::enlarge_buffers;
-    #[doc(hidden)] // For `coracle-product`.
-    pub use crate::shell::speed::TimeScale;
-    pub use crate::shell::steps::Steps;
-    pub use crate::storage::HostStorage;
-}
-
-/// Starting a new cluster from one member's directory, or from a backup.
-pub mod recovery {
-    pub use crate::failure::refusals::found_error;
-    pub use crate::storage::members;
-    pub use crate::survivor::{Recovery, Restore, recover, survivor};
+    pub use crate::report::{Listing, MemberList, Report, Versions, Warning};
 }

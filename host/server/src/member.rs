@@ -20,15 +20,17 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use coracle::internal::Outsiders;
-use coracle::{Address, Dropped, EntryId, Epoch, Index, NodeId, ProposeError, RoleName, Ticks};
+use coracle::internal::{NodeInternals, RaftInternals};
+use coracle::{
+    Address, Dropped, EntryId, Epoch, Index, NodeId, Outsiders, ProposeError, RoleName, Ticks,
+};
 use coracle_disk::News;
 use log::{Level, debug, info, log_enabled, warn};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-use crate::address::encode;
-use crate::address::roster::Roster;
+use crate::addressing::encode;
+use crate::addressing::roster::Roster;
 use crate::datagram::Endpoint;
 use crate::datagram::seen::Observer;
 use crate::environment::{Environment, Outbox};
@@ -256,7 +258,8 @@ impl<M: ThreadMachine> Member<M> {
         self.settings.stop.explain(error)
     }
 
-    pub(crate) const fn set_wall_clock(&mut self, clock: fn() -> SystemTime) {
+    /// Replaces the wall clock that its status reports.
+    pub const fn set_wall_clock(&mut self, clock: fn() -> SystemTime) {
         self.wall_clock = Some(clock);
     }
 
@@ -420,7 +423,6 @@ impl<M: ThreadMachine> Member<M> {
     }
 
     /// Appends a command to this member's log if it leads. Nothing forwards or retries it.
-    #[doc(hidden)] // For the program's local cluster.
     pub fn propose(
         &mut self,
         now: Ticks,

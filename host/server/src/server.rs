@@ -2,21 +2,20 @@
 
 mod scratch;
 
-use std::io;
 use std::net::UdpSocket;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use coracle::{Lease, NodeId, TableLimits, Ticks, Timing};
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
-use crate::address::list;
-use crate::address::roster::Roster;
+use crate::addressing::list;
+use crate::addressing::roster::Roster;
 use crate::datagram::filter::Filter;
 use crate::datagram::seen::Seen;
 use crate::environment::{Environment, Network};
@@ -126,7 +125,7 @@ impl<M: ThreadMachine> Server<M> {
     }
 
     /// Sets the id, the address and the peers at once, already resolved.
-    pub fn roster(mut self, roster: Roster) -> Self {
+    pub(crate) fn roster(mut self, roster: Roster) -> Self {
         self.roster = Some(roster);
         self
     }
@@ -162,8 +161,7 @@ impl<M: ThreadMachine> Server<M> {
     }
 
     /// Sets the epochs that its cluster was restored or recovered from, which it tells whoever asks.
-    #[doc(hidden)] // For `coracle-host`.
-    pub fn ancestors(mut self, epochs: Vec<coracle::Epoch>) -> Self {
+    pub(crate) fn ancestors(mut self, epochs: Vec<coracle::Epoch>) -> Self {
         self.settings.ancestors = epochs;
         self
     }
@@ -260,8 +258,7 @@ impl<M: ThreadMachine> Server<M> {
     }
 
     /// Lowers the size of datagram that the member announces, and so the size of entries.
-    #[doc(hidden)] // For `coracle-testing`, which simulates boards.
-    pub fn datagram_bytes(mut self, bytes: u16) -> Self {
+    pub(crate) fn datagram_bytes(mut self, bytes: u16) -> Self {
         self.settings.datagram_bytes = bytes.min(DATAGRAM_BYTES);
         self
     }
@@ -362,20 +359,20 @@ impl<M: ThreadMachine> Server<M> {
     }
 
     /// Sets how commands are described in log messages.
-    pub fn describe(mut self, describe: Describe) -> Self {
+    pub(crate) fn describe(mut self, describe: Describe) -> Self {
         self.application.describe = describe;
         self
     }
 
     /// Inserts a filter between the member and its socket, to simulate a bad network in tests.
-    pub fn filter(mut self, filter: impl Filter + Send + 'static) -> Self {
+    pub(crate) fn filter(mut self, filter: impl Filter + Send + 'static) -> Self {
         self.filter = Some(Box::new(filter));
         self
     }
 
     /// Sets a callback for each datagram sent or received. It runs on the member's thread, so it
     /// must not block.
-    pub fn observe(mut self, observer: impl FnMut(&Seen<'_>) + Send + 'static) -> Self {
+    pub(crate) fn observe(mut self, observer: impl FnMut(&Seen<'_>) + Send + 'static) -> Self {
         self.application.observer = Some(Box::new(observer));
         self
     }
@@ -437,7 +434,7 @@ impl<M: ThreadMachine> Server<M> {
     ///
     /// # Errors
     /// As [`start`](Self::start), except that [`Member::poll`] reports a failure to join.
-    pub fn member(
+    pub(crate) fn member(
         mut self,
         environment: Box<dyn Environment>,
         seed: [u8; 32],

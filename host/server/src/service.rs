@@ -6,7 +6,7 @@ mod build;
 mod builder;
 mod digester;
 mod encoding;
-mod envelope;
+pub(crate) mod envelope;
 mod fingerprint;
 mod founding;
 mod gate;
@@ -17,9 +17,10 @@ mod legacy;
 mod pipeline;
 mod reading;
 mod remote;
-mod replica;
+pub(crate) mod replica;
 mod run;
 mod samples;
+pub(crate) mod trials;
 mod warnings;
 mod worker;
 
@@ -33,20 +34,15 @@ pub(crate) use admission::Check;
 pub(crate) use backend::{Backend, Position, Task};
 pub use builder::Builder;
 pub(crate) use builder::options;
-pub(crate) use encoding::Document;
 pub(crate) use encoding::{decode_response as decode_value, encode_response as encode_value};
 pub(crate) use envelope::Content;
-#[doc(hidden)] // The types of `Replica` as a state machine.
-pub use envelope::{Envelope, Reply};
+pub(crate) use envelope::{Envelope, Reply};
 pub use handle::ServiceHandle;
 pub use leadership::Leadership;
 pub use remote::Remote;
-pub use replica::Replica;
+pub(crate) use replica::Replica;
 pub(crate) use run::Run;
 pub(crate) use worker::ServiceWorker;
-
-use build::Build;
-use encoding::{Rules, Stamp};
 
 use crate::failure::Failure;
 use crate::guards::hash::hash_bytes;
@@ -127,61 +123,6 @@ pub trait Service: Clone + Serialize + DeserializeOwned + Send + 'static {
 /// counts in all other sequences.
 pub fn digest(value: &impl Serialize) -> u64 {
     fingerprint::ordered(value).map_or_else(|why| hash_bytes(why.as_bytes()), |it| it.digest)
-}
-
-/// Writes a state as a snapshot would, and returns what a restarted member would read.
-///
-/// # Errors
-/// Why it cannot be written, or would lose structure.
-pub fn round_trip<S: Service>(state: &S) -> Result<S, String> {
-    encoding::encode(state, encoding::STATE, Build::of::<S>().stamp()).map(|it| it.decoded)
-}
-
-/// The places whose scalars another type reads differently. `root` is `"state"` or `"command"`.
-///
-/// # Errors
-/// Why the value cannot be encoded or decoded, or would lose structure.
-#[doc(hidden)] // For `coracle-testing`, which fails where members only warn.
-pub fn changes<T: Serialize + DeserializeOwned>(
-    value: &(impl Serialize + DeserializeOwned),
-    root: &'static str,
-    retired: &[&str],
-) -> Result<Vec<String>, String> {
-    changes_under::<T>(value, Rules { root, retired, converted: &[], stamp: None })
-}
-
-/// Like [`changes`], with the retired and converted places of the service `Reader`.
-///
-/// # Errors
-/// As that function.
-#[doc(hidden)] // For `coracle-testing`.
-pub fn changes_for<Reader: Service, T: Serialize + DeserializeOwned>(
-    value: &(impl Serialize + DeserializeOwned),
-    root: &'static str,
-) -> Result<Vec<String>, String> {
-    let (retired, converted) = (Reader::RETIRED_FIELDS, Reader::CONVERTED_FIELDS);
-    changes_under::<T>(value, Rules { root, retired, converted, stamp: None })
-}
-
-fn changes_under<T: Serialize + DeserializeOwned>(
-    value: &(impl Serialize + DeserializeOwned),
-    rules: Rules<'_>,
-) -> Result<Vec<String>, String> {
-    let encoded = encoding::encode(value, rules.root, Stamp::default())?;
-    let (_, findings) = Document::parse(encoded.bytes)?.read::<T>(rules)?;
-    if let Some(loss) = findings.loss {
-        return Err(loss.with_place());
-    }
-    Ok(findings.changed.difference(&encoded.changed).cloned().collect())
-}
-
-/// Encodes a value as a response, and decodes it as another type, whatever that loses.
-///
-/// # Errors
-/// Why it cannot be encoded or decoded.
-#[doc(hidden)] // For `coracle-testing`, which must judge without the members' guards.
-pub fn convert<T: DeserializeOwned>(value: &impl Serialize) -> Result<T, String> {
-    encoding::decode_response(&encoding::encode_response(value)?)
 }
 
 /// Like [`recover`](crate::recover), for a service with this initial state.

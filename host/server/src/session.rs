@@ -22,6 +22,7 @@ use std::net::SocketAddr;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
+use coracle::internal::ClientInternals;
 use coracle::{
     EntryId, Epoch, Index, NodeId, Outcome, PeerStatus, Server, Status, Term, Ticket, Ticks,
 };
@@ -117,7 +118,7 @@ impl Session {
     ///
     /// # Errors
     /// If no server is named, the keys cannot be used together, or the transport has no seed.
-    pub fn with_transport(
+    pub(crate) fn with_transport(
         servers: &[Server<SocketAddr>],
         keys: Option<&Keyring>,
         transport: Box<dyn Transport>,
@@ -173,7 +174,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`Session::new`].
-    pub fn with_servers(&self, servers: &[Server<SocketAddr>]) -> io::Result<Self> {
+    pub(crate) fn with_servers(&self, servers: &[Server<SocketAddr>]) -> io::Result<Self> {
         let long = self.client.long_command().map(<[u8]>::to_vec);
         let ticket = self.client.ticket(Some(&[])).map(|ticket| (ticket, long));
         let inherited = ticket.or_else(|| self.inherited.clone());
@@ -186,22 +187,22 @@ impl Session {
     }
 
     /// Reads the transport's [clock](Transport::now).
-    pub fn now(&self) -> Duration {
+    pub(crate) fn now(&self) -> Duration {
         self.link.transport.now()
     }
 
     /// Sleeps by the transport's clock.
-    pub fn sleep(&mut self, duration: Duration) {
+    pub(crate) fn sleep(&mut self, duration: Duration) {
         self.link.transport.sleep(duration);
     }
 
     /// Draws a random number from the transport's seed.
-    pub fn random(&mut self) -> u64 {
+    pub(crate) fn random(&mut self) -> u64 {
         self.link.random.next_u64()
     }
 
     /// See [`coracle::Client::open_without_copies`].
-    pub fn open_without_copies(&mut self) {
+    pub(crate) fn open_without_copies(&mut self) {
         self.client.open_without_copies();
     }
 
@@ -211,14 +212,13 @@ impl Session {
     }
 
     /// Sets the time limits of reads and writes to this multiple of their defaults.
-    #[doc(hidden)] // For the program's local cluster.
-    pub fn scale_limits(&mut self, factor: u32) {
+    pub(crate) fn scale_limits(&mut self, factor: u32) {
         (self.limits.read, self.limits.write) = (READ_LIMIT * factor, WRITE_LIMIT * factor);
     }
 
     /// Fails an operation once all servers' ports have been closed for this long. By default it
     /// waits for the servers to start. Only Linux reports closed ports.
-    pub const fn limit_refusals(&mut self, limit: Duration) {
+    pub(crate) const fn limit_refusals(&mut self, limit: Duration) {
         self.refusal_limit = limit;
     }
 
@@ -244,7 +244,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`Session::change`].
-    pub fn try_change<R: DeserializeOwned>(
+    pub(crate) fn try_change<R: DeserializeOwned>(
         &mut self,
         command: impl AsRef<[u8]>,
     ) -> Result<Option<(EntryId, R)>, Failure> {
@@ -298,18 +298,18 @@ impl Session {
     /// Like [`token`](Self::token), but the token of a long command holds this short `substitute`. Resuming it
     /// returns the long command's response if that has taken effect. Otherwise the substitute takes its place
     /// for good, so it should change nothing and say so in its response.
-    pub fn token_with(&self, substitute: &[u8]) -> Option<String> {
+    pub(crate) fn token_with(&self, substitute: &[u8]) -> Option<String> {
         self.client.ticket(Some(substitute)).map(|ticket| token::encode(&ticket))
     }
 
     /// The limit, if the last operation failed because its request or a query's answer was too long. Nothing
     /// has happened then. A limit below a datagram means that a member is a board.
-    pub const fn refused_length(&self) -> Option<usize> {
+    pub(crate) const fn refused_length(&self) -> Option<usize> {
         self.refused_length
     }
 
     /// Sets a callback that gets the bytes transferred so far and their total, for long requests and replies.
-    pub fn on_progress(
+    pub(crate) fn on_progress(
         &mut self,
         told: impl FnMut(usize, usize) + Send + Sync + UnwindSafe + RefUnwindSafe + 'static,
     ) {
@@ -323,12 +323,12 @@ impl Session {
     }
 
     /// The epoch of the last answered query. Terms and indexes restart in each epoch.
-    pub const fn query_epoch(&self) -> Option<Epoch> {
+    pub(crate) const fn query_epoch(&self) -> Option<Epoch> {
         self.query_epoch
     }
 
     /// The node that answered last.
-    pub const fn answered_by(&self) -> Option<NodeId> {
+    pub(crate) const fn answered_by(&self) -> Option<NodeId> {
         self.answered_by
     }
 
@@ -338,12 +338,12 @@ impl Session {
     }
 
     /// Whether a node was busy or full during the last operation that timed out.
-    pub const fn was_busy(&self) -> bool {
+    pub(crate) const fn was_busy(&self) -> bool {
         self.asked.1 > 0
     }
 
     /// Whether any operation has timed out.
-    pub const fn has_given_up(&self) -> bool {
+    pub(crate) const fn has_given_up(&self) -> bool {
         self.asked.0 > 0
     }
 

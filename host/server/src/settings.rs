@@ -9,13 +9,14 @@ use coracle::{
     Address, Buffers, EntryId, Epoch, HardState, Lease, LongLimits, MIN_LOG_SLOTS, Memory as _,
     Node, NodeId, Options, SetupError, Slot, StateMachine, TableLimits, Ticks, Timing,
 };
-use coracle_disk::{Ballot, Identity, RaftError, Recovered};
+use coracle_disk::internal::Ballot;
+use coracle_disk::{Identity, RaftError, Recovered};
 use log::{info, warn};
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
-use crate::address::roster::Roster;
-use crate::address::{Own, encode, known_servers};
+use crate::addressing::roster::Roster;
+use crate::addressing::{Own, encode, known_servers};
 use crate::datagram::seal::FastChecksum;
 use crate::environment::{Environment, Network};
 use crate::guards::fault::Fault;

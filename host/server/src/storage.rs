@@ -12,10 +12,9 @@ mod unsaved;
 mod unwritten;
 mod witness;
 
-use std::io;
 use std::path::Path;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use coracle::internal::Restorer;
 use coracle::{
@@ -23,10 +22,8 @@ use coracle::{
     Snapshot, SnapshotName, Source, Staging, Storage, StoredEntries, Ticks, VolatileSnapshots,
     Write,
 };
-use coracle_disk::{
-    Ballot, Directory, Disk, DiskError, Files, Identity, Kept, News, Options, Recovered, Stepper,
-    WitnessDisk,
-};
+use coracle_disk::internal::{Ballot, DiskInternals, Stepper, WitnessDisk};
+use coracle_disk::{Directory, Disk, DiskError, Files, Identity, Kept, News, Options, Recovered};
 use log::{info, warn};
 use rand_core::Rng;
 
@@ -184,7 +181,6 @@ impl HostStorage {
     }
 
     /// Like [`stepped`](Self::stepped), but loads only the entries that a member's start does.
-    #[doc(hidden)] // For the simulators.
     pub fn stepped_to_start(
         files: impl Files + Sync,
         identity: Identity,
@@ -380,7 +376,7 @@ impl HostStorage {
 
     /// Whether the log may have been longer than the memory when the directory was opened.
     #[must_use]
-    pub const fn needs_replay(&self) -> bool {
+    pub fn needs_replay(&self) -> bool {
         matches!(self, Self::Disk(timed) if timed.disk.needs_replay()) || self.had_overflow()
     }
 

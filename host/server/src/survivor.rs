@@ -7,11 +7,13 @@ use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use coracle::internal::NodeInternals;
 use coracle::{
     Address, EntryId, Index, LogSize, Member, Node, NodeError, NodeId, Options, SetupError,
     StateMachine, Ticks, Timing,
 };
-use coracle_disk::{Identity, RaftError, ReadOnly, Recovered, StartError, walk};
+use coracle_disk::internal::{ReadOnly, walk};
+use coracle_disk::{Identity, RaftError, Recovered, StartError};
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
@@ -85,7 +87,6 @@ impl<M: StateMachine> Recovery<M> {
     }
 
     /// Draws the new cluster's ids from this seed, so that a simulation repeats exactly.
-    #[doc(hidden)] // For coracle-product.
     #[must_use]
     pub fn seed(self, seed: [u8; 32]) -> Self {
         Self { seed: Some(seed), ..self }

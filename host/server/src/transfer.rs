@@ -10,8 +10,8 @@ mod flight;
 #[cfg(test)]
 mod tests;
 
-use coracle::message::{Answer, Message, Reply, Request, Want};
-use coracle::wire::{self, ClientRoute, HEADER_BYTES, Header, Route};
+use coracle::internal::message::{Answer, Message, Reply, Request, Want};
+use coracle::internal::wire::{self, ClientRoute, HEADER_BYTES, Header, Route};
 use coracle::{NodeId, Seal, SessionId};
 use serde::{Deserialize, Serialize};
 

@@ -2,12 +2,12 @@
 //!
 //! No text contains a user's keys or values.
 
-use coracle::message::{
-    Admin, Answer, AppendOutcome, AppendReply, Chunk, ChunkOutcome, ChunkReply, Message, Reply,
-    Signal, Standing, VoteReply, VoteRequest, Want,
+use coracle::internal::message::{
+    Answer, AppendOutcome, AppendReply, Chunk, ChunkOutcome, ChunkReply, Message, Reply, Signal,
+    Standing, VoteReply, VoteRequest, Want,
 };
-use coracle::{EntryId, Term};
-use coracle_disk::walk;
+use coracle::{Admin, EntryId, Term};
+use coracle_disk::internal::walk;
 use serde::{Deserialize, Serialize};
 
 /// The kind of a message.
@@ -307,7 +307,7 @@ fn answer(reply: &Reply<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use coracle::message::Append;
+    use coracle::internal::message::Append;
     use coracle::{Index, NodeId};
 
     use super::*;
@@ -365,7 +365,7 @@ mod tests {
     fn a_users_value_is_in_no_text() {
         let command = b"s3cret";
         let want = Want::Command { session: coracle::SessionId(1), sequence: 2, command };
-        let request = Message::Request(coracle::message::Request { want, padding: &[] });
+        let request = Message::Request(coracle::internal::message::Request { want, padding: &[] });
         let answer = Answer::Applied { entry: id(7, 2), response: command };
         let reply = Message::Reply(Reply { echo: 1, from: NodeId(1), answer });
         assert_eq!(text(&request), "client's command number 2, 6 bytes");

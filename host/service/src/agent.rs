@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::mem;
 use std::time::Duration;
 
-use coracle_server::duration;
+use coracle_server::internal::duration;
 use coracle_store::lock::{Held, LockStatus};
 
 use crate::cause::{AGENT_RESTARTED, FIRST_START, SHUT_DOWN, SILENT};

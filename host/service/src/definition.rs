@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use coracle_server::duration;
+use coracle_server::internal::duration;
 use coracle_store::lock::{LONGEST_HOLD, SHORTEST_HOLD};
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use coracle::NodeId;
-use coracle_server::Diagnosis;
+use coracle_server::internal::Diagnosis;
 use coracle_store::Client;
 use coracle_store::internal::health::{self, Member, Problem};
 use serde::Serialize;

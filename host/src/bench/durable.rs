@@ -5,8 +5,8 @@ use std::io::{self, Error};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use coracle_disk::is_ignored;
-use coracle_server::limits::MAX_NODES;
+use coracle_disk::internal::is_ignored;
+use coracle_server::internal::limits::MAX_NODES;
 use hdrhistogram::Histogram;
 
 use super::interrupt;

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use coracle::Ticks;
-use coracle_server::{duration, patient_client};
+use coracle_server::internal::{duration, patient_client};
 use serde::Serialize;
 use tempfile::TempDir;
 

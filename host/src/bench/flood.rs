@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use coracle::ENVELOPE_BYTES;
-use coracle_server::limits::DATAGRAM_BYTES;
+use coracle_server::internal::limits::DATAGRAM_BYTES;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 

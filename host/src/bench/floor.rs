@@ -13,8 +13,8 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use coracle_server::Traffic;
-use coracle_server::address::loopback;
+use coracle_server::internal::Traffic;
+use coracle_server::internal::address::loopback;
 use mio::net::UdpSocket;
 use mio::{Events, Interest, Poll, Token, Waker};
 

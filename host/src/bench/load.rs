@@ -7,8 +7,8 @@ use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use coracle::{ENVELOPE_FRONT, MEETING_BYTES, Ticks};
-use coracle_server::address::loopback;
-use coracle_server::{Addressee, ClientSealing, Endpoint, Socket, enlarge_buffers};
+use coracle_server::internal::address::loopback;
+use coracle_server::internal::{Addressee, ClientSealing, Endpoint, Socket, enlarge_buffers};
 use hdrhistogram::Histogram;
 use mio::{Events, Interest, Poll, Token};
 

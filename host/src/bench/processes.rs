@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use coracle_server::Counted;
+use coracle_server::internal::Counted;
 
 use crate::settings::key;
 use crate::system::ports::{self, Port};

@@ -6,11 +6,11 @@ use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
 
-use coracle::wire::client_of;
+use coracle::internal::wire::client_of;
 use coracle::{ClientEvent, Outcome, Ticks};
 use coracle_machines::store::{Command, Response};
-use coracle_server::HostClient;
-use coracle_server::limits::DATAGRAM_BYTES;
+use coracle_server::internal::HostClient;
+use coracle_server::internal::limits::DATAGRAM_BYTES;
 
 use super::load::{Flow, Wire};
 use crate::text::commands::decode;

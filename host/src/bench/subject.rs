@@ -1,17 +1,16 @@
 //! The two subjects of a measurement: a cluster and the floor.
 
-use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
-use coracle::message::{Append, AppendOutcome, AppendReply, Message};
-use coracle::wire::{Header, Route, encode};
+use coracle::internal::message::{Append, AppendOutcome, AppendReply, Message};
+use coracle::internal::wire::{Header, Route, encode};
 use coracle::{RoleName, Server, Status};
-use coracle_server::address::loopback;
-use coracle_server::limits::{DATAGRAM_BYTES, MAX_SESSIONS};
-use coracle_server::{Counted, FastChecksum, HostClient, client, duration, servers_on};
+use coracle_server::internal::address::loopback;
+use coracle_server::internal::limits::{DATAGRAM_BYTES, MAX_SESSIONS};
+use coracle_server::internal::{Counted, FastChecksum, HostClient, client, duration, servers_on};
 use hdrhistogram::Histogram;
 
 use super::BenchArguments;

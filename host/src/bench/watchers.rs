@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use coracle::wire::client_of;
+use coracle::internal::wire::client_of;
 use coracle::{ClientEvent, Outcome, Server, Ticks};
 use coracle_machines::store::{Cursor, Query};
-use coracle_server::limits::DATAGRAM_BYTES;
-use coracle_server::{HostClient, patient_client};
+use coracle_server::internal::limits::DATAGRAM_BYTES;
+use coracle_server::internal::{HostClient, patient_client};
 use coracle_store::internal::Key;
 use serde::Serialize;
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use coracle::{Incarnation, Member, MemberId, NodeId, Part};
 use coracle_server::MemberList;
-use coracle_server::address::place;
+use coracle_server::internal::address::place;
 
 use super::port::Status;
 

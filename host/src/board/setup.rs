@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use coracle::{NodeId, Part, Server};
-use coracle_server::address::look_up_servers;
-use coracle_server::{Failure, Session, duration};
+use coracle_server::internal::address::look_up_servers;
+use coracle_server::internal::duration;
+use coracle_server::{Failure, Session};
 use rustix::termios::{self, LocalModes, OptionalActions};
 
 use super::plan::{self, Intent, Plan};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use coracle_machines::store::{LeaseId, Life};
-use coracle_server::duration;
+use coracle_server::internal::duration;
 use coracle_store::{Precondition, Version};
 
 use super::operands::span;

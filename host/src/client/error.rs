@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use coracle_machines::Refusal;
+use coracle_server::internal::{SessionInternals, WarningInternals};
 use coracle_server::{Failure, Report, Session};
 use coracle_store::internal::Reader;
 use coracle_store::internal::json::Unmet;

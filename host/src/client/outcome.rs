@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use coracle::{EntryId, Epoch, NodeId};
 use coracle_machines::store::{Command, Life, Response};
 use coracle_server::Session;
+use coracle_server::internal::SessionInternals;
 use coracle_store::internal::direct;
 use coracle_store::internal::json::{applied, change, found, tagged};
 use coracle_store::{Applied, Client, StoreError};

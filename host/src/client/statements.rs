@@ -3,7 +3,7 @@
 use std::io::BufRead;
 
 use coracle_machines::store::{LeaseId, Life};
-use coracle_server::duration;
+use coracle_server::internal::duration;
 use coracle_store::{Change, Mutation, Precondition, Version};
 
 use super::operands::{check_value, checked_key, checked_prefix, span};

@@ -10,8 +10,7 @@ use coracle_store::{Client, Content, Event, EventKind, StoreError, Version};
 use super::arguments::WatchArguments;
 use super::error::ClientError;
 use crate::os;
-use crate::system::platform;
-use crate::system::threads;
+use crate::system::{platform, threads};
 use crate::text::commands::printable;
 use crate::text::print::{complain, print};
 

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use clap::Args;
 use coracle::{NodeId, RoleName};
+use coracle_server::Failure;
 use coracle_server::address::{any_address, server};
-use coracle_server::{Failure, duration};
+use coracle_server::internal::duration;
 
 use crate::settings::key;
 use crate::settings::node_list::{Config, parse_number};

@@ -1,7 +1,7 @@
 //! Command-line options for fault injection.
 
 use clap::Args;
-use coracle_server::{Roster, Way};
+use coracle_server::internal::{Roster, Way};
 use log::warn;
 
 use super::{Delay, Fault, Faults, Peer, Probability, SharedFaults, Targets};
@@ -44,7 +44,9 @@ impl FaultArguments {
             return None;
         }
         let seed = fault_seed ^ (u64::from(roster.id.0) << 32);
-        let peer = |peer: &coracle_server::Peer| Some(Peer { id: peer.id, address: peer.address? });
+        let peer = |peer: &coracle_server::internal::Peer| {
+            Some(Peer { id: peer.id, address: peer.address? })
+        };
         let peers: Vec<Peer> = roster.others.iter().filter_map(peer).collect();
         if !controlled && peers.len() < roster.others.len().max(1) {
             warn!(

@@ -28,7 +28,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use coracle::NodeId;
-use coracle_server::{Way, duration};
+use coracle_server::internal::{Way, duration};
 use data_encoding::BASE64;
 
 use super::Pace;

@@ -1,12 +1,11 @@
 //! The file that tells `coracle holds` that this machine holds a lock.
 
-use std::env;
-use std::fmt;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Error, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{env, fmt};
 
 use coracle_store::lock::LONGEST_HOLD;
 use nix::fcntl::OFlag;

@@ -3,6 +3,7 @@
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::{Duration, Instant};
 
+use coracle_server::internal::{CauseInternals, SessionInternals};
 use coracle_server::{Cause, Failure, Session};
 
 use crate::system::threads;

@@ -2,16 +2,12 @@
 
 mod line;
 
-use std::env;
-use std::fs;
-use std::io;
-use std::mem;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, channel};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{env, fs, io, mem, thread};
 
 use coracle_store::Client;
 use coracle_store::lock::{Held, LockStatus, LossReason, Place, now};

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use coracle::{NodeId, RoleName, Server, Status};
 use coracle_server::Session;
+use coracle_server::internal::SessionInternals;
 
 use crate::os::{self, Instant, IsTerminal, thread};
 use crate::settings::key;

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use coracle::{EntryId, NodeId};
 use coracle_machines::store::{Answer, Query, Response};
+use coracle_server::internal::SessionInternals;
 use coracle_server::{Failure, Session};
 
 use crate::client::item_line;

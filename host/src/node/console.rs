@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::io::{self, Write};
 
-use coracle_server::Roster;
+use coracle_server::internal::Roster;
 use num_bigint::BigInt;
 
 use crate::system::lines::Line;

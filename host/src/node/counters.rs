@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, Write};
 
-use coracle_server::Traffic;
+use coracle_server::internal::Traffic;
 
 /// Answers each input line with the counters, until the input ends.
 ///
@@ -21,7 +21,7 @@ pub fn serve(traffic: &Traffic, input: impl BufRead, mut output: impl Write) -> 
 #[cfg(test)]
 mod tests {
 
-    use coracle_server::Counted;
+    use coracle_server::internal::Counted;
 
     use super::*;
 

@@ -7,7 +7,7 @@
 use std::ffi::OsString;
 
 use clap::{ArgMatches, Command};
-use coracle_server::address::DEFAULT_PORT;
+use coracle_server::internal::address::DEFAULT_PORT;
 
 use crate::os::env;
 

@@ -8,7 +8,7 @@ use clap::Args;
 use coracle::Timing;
 use coracle_etcd::Options;
 use coracle_http::{Gateway, Settings};
-use coracle_server::{Roster, duration};
+use coracle_server::internal::{Roster, StepsInternals, duration};
 use coracle_store::Store;
 use log::warn;
 

@@ -8,8 +8,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use clap::{ArgGroup, Args};
 use coracle::Server;
 use coracle_http::{Backend, Certificate, Ending, Gateway, Settings, Tokens};
-use coracle_server::address::{from_here, listen_address};
-use coracle_server::{Counted, Session, Staleness, Traffic};
+use coracle_server::Session;
+use coracle_server::address::listen_address;
+use coracle_server::internal::address::from_here;
+use coracle_server::internal::{Counted, Staleness, Traffic};
 
 use crate::settings::key;
 use crate::settings::servers::look_up_one;

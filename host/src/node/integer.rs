@@ -9,7 +9,8 @@ use coracle::StateMachine as _;
 use coracle_http::Gateway;
 use coracle_http::integer::{self, Changed, Integer, Waiting};
 use coracle_machines::store::{Command, Query, Response};
-use coracle_server::{Failure, Report, Roster};
+use coracle_server::internal::Roster;
+use coracle_server::{Failure, Report};
 use num_bigint::BigInt;
 
 use super::{BIND_LIMIT, Member};

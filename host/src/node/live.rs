@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use coracle::NodeId;
 use coracle_http::{Actor, Backend, Fate, Scene, Sightings, Tap};
-use coracle_server::address::place;
-use coracle_server::{Counted, Handle, Roster, Session, Traffic};
+use coracle_server::internal::address::place;
+use coracle_server::internal::{Counted, Roster, Traffic};
+use coracle_server::{Handle, Session};
 use coracle_store::Store;
 
 use crate::node::http;

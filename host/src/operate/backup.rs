@@ -7,15 +7,14 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use coracle_server::duration;
+use coracle_server::internal::duration;
 use coracle_store::{Backup, BackupError, Client, StoreError};
 use tempfile::NamedTempFile;
 
 use crate::operate::contents::Contents;
 use crate::settings::key;
 use crate::settings::servers::{ServersArguments, limit};
-use crate::system::files;
-use crate::system::platform;
+use crate::system::{files, platform};
 use crate::text::print::{complain, failed, give_done};
 use crate::text::progress::{self, Meter};
 
@@ -135,7 +134,7 @@ impl Destination {
                 })?;
                 keep_other_file(path, backup)?;
                 temporary.persist(path)?;
-                coracle_disk::sync_directory(parent(path))
+                coracle_disk::internal::sync_directory(parent(path))
             }
         }
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
 use coracle_server::address::any_address;
-use coracle_server::{Diagnosis, duration};
+use coracle_server::internal::{Diagnosis, duration};
 use coracle_service::Overview;
 use coracle_store::Client;
 use coracle_store::internal::health::{Health, Problem, Severity};

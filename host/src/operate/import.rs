@@ -9,7 +9,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use coracle_etcd::import::{Copied, CopyError, Endpoint, Login, Source, Tls};
 use coracle_machines::store::Capacity;
-use coracle_server::duration;
+use coracle_server::internal::duration;
 use coracle_store::Backup;
 use coracle_store::internal::memory::suitable_limit;
 

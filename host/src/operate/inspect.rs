@@ -9,9 +9,10 @@ use std::process::ExitCode;
 
 use clap::Args;
 use coracle::{EntryId, HardState, MemberId};
-use coracle_disk::{DiskError, Identity, Kept, ReadOnly, Recovered, Summary, walk};
-use coracle_server::address::place;
-use coracle_server::{content, members};
+use coracle_disk::internal::{ReadOnly, walk};
+use coracle_disk::{DiskError, Identity, Kept, Recovered, Summary};
+use coracle_server::internal::address::place;
+use coracle_server::internal::{content, members};
 use serde::Serialize;
 
 use crate::cli::refuse;
@@ -87,7 +88,7 @@ pub fn look(path: &Path, has_entries: bool) -> Result<(Recovered, Inspection), S
             None => format!("{state}: nothing was ever confirmed in it"),
         });
     };
-    let leader = coracle_server::contradicted_by(&files, hard.incarnation)
+    let leader = coracle_server::internal::contradicted_by(&files, hard.incarnation)
         .map_err(|error| explain(&error))?;
     let report = Inspection {
         contradicted_by: leader.map(|id| id.0),

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use coracle::{Change, NodeId, RoleName};
-use coracle_server::{Failure, Listing, MemberList, Session, duration};
+use coracle_server::internal::{SessionInternals, duration};
+use coracle_server::{Failure, Listing, MemberList, Session};
 use coracle_store::Client;
 
 use crate::cli::refuse;

@@ -9,8 +9,9 @@ use std::time::Duration;
 use clap::{ArgGroup, Args};
 use coracle::{EntryId, Epoch, Index, NodeId, Status};
 use coracle_disk::{Identity, Kept, Recovered};
+use coracle_server::Failure;
 use coracle_server::address::server;
-use coracle_server::{Failure, Recovery, duration};
+use coracle_server::internal::{Recovery, duration};
 use coracle_store::{STANDARD_CAPACITY, Store};
 use num_bigint::BigInt;
 
@@ -213,7 +214,7 @@ fn warning(id: NodeId, seen: &Recovered) -> Result<String, End> {
 
 /// The other members. Without this list, the operator would not be warned to stop them.
 fn others(id: NodeId, seen: &Recovered) -> Result<Vec<NodeId>, End> {
-    let Some((_, Some(members))) = coracle_server::members(seen) else {
+    let Some((_, Some(members))) = coracle_server::internal::members(seen) else {
         return Err(End::Nothing("the directory holds no readable list of members".to_owned()));
     };
     let mut others: Vec<NodeId> = members.iter().map(|member| member.member.id).collect();

@@ -1,13 +1,14 @@
 //! `coracle status`: the state of a running node.
 
-use std::fmt;
-use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
+use std::{fmt, io};
 
 use clap::Args;
-use coracle_server::address::{look_up_servers, server};
-use coracle_server::{Failure, Session, Versions, duration};
+use coracle_server::address::server;
+use coracle_server::internal::address::look_up_servers;
+use coracle_server::internal::{SessionInternals, duration};
+use coracle_server::{Failure, Session, Versions};
 use coracle_store::internal::health::store_problem;
 use coracle_store::{Client, Usage};
 

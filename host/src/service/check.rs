@@ -4,7 +4,7 @@ use std::io::{self, Error, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
-use coracle_server::duration;
+use coracle_server::internal::duration;
 use coracle_service::{Check, Probe};
 
 use super::shell;

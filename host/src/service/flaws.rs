@@ -4,7 +4,7 @@ use std::io::{self, Error};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use coracle_server::duration;
+use coracle_server::internal::duration;
 use coracle_service::{Definition, Probe};
 use coracle_store::lock::LONGEST_HOLD;
 

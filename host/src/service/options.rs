@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use coracle_server::duration;
+use coracle_server::internal::duration;
 use coracle_service::{Address, Check, Definition, Probe, Resource};
 
 /// `coracle service add`.

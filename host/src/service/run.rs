@@ -9,15 +9,14 @@ mod readiness;
 mod resources;
 mod strays;
 
-use std::env;
 use std::fs::File;
 use std::io::{self, Error};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::{env, thread};
 
 use coracle_service::{Action, Agent, Definition, Details, Event, State, Step, View};
 use coracle_store::lock::{Place, now};

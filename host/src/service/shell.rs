@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use coracle_server::duration;
+use coracle_server::internal::duration;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use crate::hold::code;

@@ -13,9 +13,9 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use coracle::NodeId;
-use coracle_server::address::{from_here, normalize};
-use coracle_server::duration;
-use coracle_server::limits::MAX_NODES;
+use coracle_server::internal::address::{from_here, normalize};
+use coracle_server::internal::duration;
+use coracle_server::internal::limits::MAX_NODES;
 
 use crate::os::env;
 use crate::os::sync::OnceLock;
@@ -23,9 +23,8 @@ use crate::settings::key;
 pub use crate::settings::machines::Machine;
 use crate::settings::machines::{cache, with_host_name};
 use crate::settings::toml_file::{Source, suggest};
-use crate::system::files;
-use crate::system::platform;
 use crate::system::systemd::SYSTEM_FILE;
+use crate::system::{files, platform};
 use options::NodeOption;
 
 /// A configuration file. All its paths are absolute.

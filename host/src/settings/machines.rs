@@ -8,7 +8,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use coracle_server::MemberList;
-use coracle_server::address::{normalize, place};
+use coracle_server::internal::address::{normalize, place};
 use coracle_store::internal::DISTANT;
 use coracle_store::{Change, Client, Store, StoreError};
 use serde::{Deserialize, Serialize};

@@ -6,6 +6,7 @@ use std::{fs, io};
 
 use coracle::Condition;
 use coracle_server::Handle;
+use coracle_server::internal::HandleInternals;
 use coracle_store::Store;
 use coracle_store::internal::memory::Shortage;
 use log::warn;

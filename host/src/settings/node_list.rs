@@ -6,7 +6,7 @@ use std::io;
 use std::path::Path;
 
 use coracle::NodeId;
-use coracle_server::address::normalize;
+use coracle_server::internal::address::normalize;
 
 use crate::system::files;
 

@@ -7,7 +7,9 @@ use std::time::Duration;
 use clap::Args;
 use coracle::Server;
 use coracle_server::Session;
-use coracle_server::address::{any_address, local_servers, look_up_servers};
+use coracle_server::address::any_address;
+use coracle_server::internal::SessionInternals;
+use coracle_server::internal::address::{local_servers, look_up_servers};
 
 use crate::os::env;
 use crate::settings::config_file::{self, ConfigFile, Machine};

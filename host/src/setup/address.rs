@@ -3,7 +3,8 @@
 use std::io::{self, ErrorKind, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use coracle_server::address::{listen_address, normalize};
+use coracle_server::address::listen_address;
+use coracle_server::internal::address::normalize;
 
 use crate::os::{self, IsTerminal, UdpSocket};
 use crate::settings::config_file::reach::{is_forwarded, misleads};

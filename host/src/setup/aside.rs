@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use coracle::{Epoch, Index, Status};
-use coracle_disk::{Ballot, Directory, DiskError, Files, Label, ReadOnly, Recovered};
-use coracle_server::{Restore, STAGING, contradicted_by, move_up};
+use coracle_disk::internal::{Ballot, Label, ReadOnly};
+use coracle_disk::{Directory, DiskError, Files, Recovered};
+use coracle_server::Restore;
+use coracle_server::internal::{RestoreInternals, STAGING, contradicted_by, move_up};
 
 use super::site::{hand_over, has_files, is_data, names_in};
 use crate::os::thread;
@@ -171,7 +173,7 @@ impl<'a> Locked<'a> {
         for name in names {
             let path = self.path.join(&name);
             files::rename(&path, &unfinished.join(name)).map_err(named(&path))?;
-            coracle_disk::sync_directory(self.path).map_err(named(self.path))?;
+            coracle_disk::internal::sync_directory(self.path).map_err(named(self.path))?;
         }
         match (unfinished.exists(), is_blank) {
             (false, _) => Ok(()),

@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use coracle_server::address::look_up_servers;
+use coracle_server::internal::address::look_up_servers;
 use coracle_store::Client;
 
 use super::address::Bound;

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use clap::Args;
 use coracle_machines::store::Capacity;
-use coracle_server::address::{from_here, server};
+use coracle_server::address::server;
+use coracle_server::internal::address::from_here;
 use coracle_server::{Keyring, Server};
 use coracle_store::Client;
 use coracle_store::internal::memory::suitable_limit;

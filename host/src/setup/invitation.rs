@@ -7,7 +7,8 @@ use std::path::Path;
 
 use coracle::Key;
 use coracle_server::Keyring;
-use coracle_server::address::{listen_address, look_up_servers};
+use coracle_server::address::listen_address;
+use coracle_server::internal::address::look_up_servers;
 use coracle_store::Client;
 
 use super::{address, lineage};

@@ -9,7 +9,9 @@ use std::path::PathBuf;
 use clap::Args;
 use coracle::{Change, NodeId};
 use coracle_machines::store::Capacity;
-use coracle_server::address::{address_like, server};
+use coracle_server::address::server;
+use coracle_server::internal::SessionInternals;
+use coracle_server::internal::address::address_like;
 use coracle_store::internal::resources;
 use coracle_store::{Client, StoreError};
 
@@ -290,7 +292,7 @@ fn remove(client: &mut Client, rival: &Machine) -> io::Result<()> {
 }
 
 /// Each failed attempt means that another machine has registered.
-const MAX_ATTEMPTS: usize = coracle_server::limits::MAX_NODES;
+const MAX_ATTEMPTS: usize = coracle_server::internal::limits::MAX_NODES;
 
 #[cfg(test)]
 mod tests {

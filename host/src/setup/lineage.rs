@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use coracle::{Epoch, Index};
-use coracle_server::limits::MAX_NODES;
+use coracle_server::internal::limits::MAX_NODES;
 use coracle_store::internal::DISTANT;
 
 use crate::settings::machines::Machine;

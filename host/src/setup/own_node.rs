@@ -7,8 +7,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use coracle::{Epoch, NodeId, Status};
-use coracle_disk::Label;
-use coracle_server::address::{any_address, listen_address, place};
+use coracle_disk::internal::Label;
+use coracle_server::address::{any_address, listen_address};
+use coracle_server::internal::address::place;
 
 use super::aside::{clear_blank, holds_cluster, is_in_use, read_label};
 use super::lineage::Kinship;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use coracle::{Epoch, Index};
-use coracle_disk::ReadOnly;
+use coracle_disk::internal::ReadOnly;
 use coracle_machines::store::Capacity;
 use coracle_server::Keyring;
 use coracle_server::address::{any_address, listen_address};

@@ -173,7 +173,7 @@ pub fn has_files(directory: &Path) -> io::Result<bool> {
 
 /// Whether a node would not ignore a file of this name.
 pub fn is_data(name: &str) -> bool {
-    !coracle_disk::is_ignored(name) && name != "lock"
+    !coracle_disk::internal::is_ignored(name) && name != "lock"
 }
 
 /// Creates a data directory if necessary, and gives it and its files to the node's user.

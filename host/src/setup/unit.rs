@@ -7,7 +7,9 @@ use std::time::Duration;
 use std::{env, io};
 
 use coracle::{Condition, Part, Status};
-use coracle_server::address::{any_address, look_up_servers, server};
+use coracle_server::address::{any_address, server};
+use coracle_server::internal::SessionInternals;
+use coracle_server::internal::address::look_up_servers;
 use coracle_server::{MemberList, Session};
 
 use super::aside::holds_cluster;

@@ -4,8 +4,8 @@ use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
-use coracle_disk::sync_directory;
-use coracle_server::unicode;
+use coracle_disk::internal::sync_directory;
+use coracle_server::internal::unicode;
 use tempfile::NamedTempFile;
 
 use crate::system::platform;

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, BufReader, Read};
 
-use coracle_server::unicode::{INVALID, NOT_TEXT, Transcoder};
+use coracle_server::internal::unicode::{INVALID, NOT_TEXT, Transcoder};
 
 /// A stream of lines.
 pub struct Lines<R>(BufReader<Transcoder<R>>);

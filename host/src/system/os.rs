@@ -14,10 +14,11 @@ use std::time::SystemTime;
 pub use std::{env, sync, thread};
 
 use coracle::{EntryId, StateMachine};
-use coracle_server::{
-    Failure, Filter, Keyring, Pending, Recovery, Restore, Server, Session, ThreadMachine,
-};
-pub use coracle_server::{Steps, bind};
+pub use coracle_server::Steps;
+use coracle_server::internal::ServerInternals;
+pub use coracle_server::internal::bind;
+use coracle_server::internal::{Filter, Recovery, ThreadMachine};
+use coracle_server::{Failure, Keyring, Pending, Restore, Server, Session};
 use coracle_store::Store;
 pub use log::max_level as log_level;
 use log::{LevelFilter, Log};

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use coracle_server::address::loopback;
+use coracle_server::internal::address::loopback;
 
 use crate::os::{self, UdpSocket};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use coracle::{Ticks, Timing};
-use coracle_server::duration;
+use coracle_server::internal::duration;
 
 /// Heartbeat and election options.
 #[derive(Args, Clone, Copy, Debug, Default)]

@@ -19,6 +19,7 @@ use std::fmt;
 
 use coracle::Epoch;
 use coracle_server::Session;
+use coracle_server::internal::SessionInternals;
 
 use crate::{Applied, Change, StoreError};
 use fallback::Fallback;

@@ -8,7 +8,7 @@ use coracle_machines::store::{
     MAX_DELETIONS, MAX_KEY_BYTES, MAX_LEASE_KEYS, MAX_LEASES, MAX_VALUE_BYTES, MIN_LEASE,
 };
 use coracle_server::Failure;
-use coracle_server::limits::DATAGRAM_BYTES;
+use coracle_server::internal::limits::DATAGRAM_BYTES;
 
 /// Why an operation failed. Nothing has changed, unless [`is_unknown`](Self::is_unknown) says otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,8 +8,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use coracle::{Condition, NodeId, RoleName, Status};
-use coracle_server::address::{place, server};
-use coracle_server::{Diagnosis, Failure, Refusals, Session, Urgency, Versions};
+use coracle_server::address::server;
+use coracle_server::internal::address::place;
+use coracle_server::internal::{Diagnosis, Refusals, SessionInternals, Urgency};
+use coracle_server::{Failure, Session, Versions};
 use serde::Serialize;
 
 use crate::client::{Resources, another, resources};

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use coracle::{EntryId, Epoch};
 use coracle_machines::store::{Answer, LeaseId, Query};
-use coracle_server::limits::SHORT_BYTES;
-use coracle_server::{Failure, Handle, Submission, Submitted};
+use coracle_server::internal::limits::SHORT_BYTES;
+use coracle_server::internal::{HandleInternals, Submission, Submitted};
+use coracle_server::{Failure, Handle};
 
 use crate::client::Reader;
 use crate::client::transport::{CommandError, Committed, Renewal, Request};
@@ -89,7 +90,7 @@ impl LocalMember {
         let (epoch, _, answer) = self.outcome(bytes, submitted).map_err(|failed| failed.error)?;
         match postcard::from_bytes(&answer) {
             Ok(Answer::Lease(span)) => Ok(Renewal { epoch, span }),
-            _ => Err(coracle_server::unknown_answer().into()),
+            _ => Err(coracle_server::internal::unknown_answer().into()),
         }
     }
 

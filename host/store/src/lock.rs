@@ -27,6 +27,8 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use coracle_server::internal::SessionInternals;
+
 use crate::client::clock;
 use crate::error::lacking;
 use crate::shared::Shared;

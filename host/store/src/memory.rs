@@ -22,7 +22,7 @@ pub struct Shortage {
 
 impl Shortage {
     /// What an operator can do about it.
-    pub const REMEDY: &str = coracle_server::Diagnosis::LowMemory.remedy();
+    pub const REMEDY: &str = coracle_server::internal::Diagnosis::LowMemory.remedy();
 
     /// Checks a node's memory against a store limit, both in bytes, for a store with this many keys.
     #[must_use]

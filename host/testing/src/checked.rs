@@ -3,7 +3,8 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use coracle_server::service::{convert, digest};
+use coracle_server::internal::convert;
+use coracle_server::service::digest;
 use coracle_server::{Server, Service};
 use coracle_world::Launcher;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

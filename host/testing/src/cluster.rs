@@ -4,7 +4,8 @@ use std::ops::RangeInclusive;
 
 use coracle::Status;
 use coracle_devices::network::LinkConditions;
-use coracle_server::{Diagnosis, Report, Warning};
+use coracle_server::internal::{Diagnosis, WarningInternals};
+use coracle_server::{Report, Warning};
 use coracle_world::{Exit, FAIR, Launcher, Sim, Spec};
 
 use crate::ledger::{self, Ledger};

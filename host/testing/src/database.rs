@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use coracle_server::Server;
 use coracle_server::database::{Database, Result as Fallible};
+use coracle_server::internal::BuilderInternals;
 use coracle_world::{Exit, Launcher, Spec};
 
 use crate::cluster::Cluster;

@@ -2,7 +2,7 @@
 
 use coracle::{Full, Sink, StateMachine};
 use coracle_devices::chance::mix_bytes;
-pub use coracle_server::encoding::{decode, encode};
+pub use coracle_server::internal::encoding::{decode, encode};
 
 pub fn snapshot(machine: &impl StateMachine) -> Result<Vec<u8>, String> {
     let mut sink = Unlimited(Vec::new());

@@ -11,27 +11,11 @@ pub struct Equality<S: Service> {
     pub(crate) response: Equals<S::Response>,
 }
 
-type Equals<T> = Option<fn(&T, &T) -> bool>;
-
-/// Finds out which of a service's state, commands and responses implement `PartialEq`, for
-/// [`Simulation::equality`](crate::Simulation::equality).
-#[macro_export]
-macro_rules! equality {
-    ($service:ty) => {{
-        #[allow(unused_imports, reason = "the types decide which of the two is used")]
-        use $crate::detection::{Probe, WithEq as _, WithoutEq as _};
-        $crate::Equality::<$service>::new(
-            (&Probe::<$service>::NEW).equals(),
-            (&Probe::<<$service as $crate::detection::Service>::Command>::NEW).equals(),
-            (&Probe::<<$service as $crate::detection::Service>::Response>::NEW).equals(),
-        )
-    }};
-}
+pub(crate) type Equals<T> = Option<fn(&T, &T) -> bool>;
 
 impl<S: Service> Equality<S> {
-    #[doc(hidden)] // For the macro.
     #[must_use]
-    pub const fn new(
+    pub(crate) const fn new(
         state: Equals<S>,
         command: Equals<S::Command>,
         response: Equals<S::Response>,
@@ -63,7 +47,6 @@ pub fn are_alike<T: fmt::Debug + PartialEq>(one: &T, other: &T) -> bool {
 }
 
 /// A call on `&Probe<T>` prefers [`WithEq`](detection::WithEq), which needs no further reference.
-#[doc(hidden)] // For the macro.
 pub mod detection {
     use std::marker::PhantomData;
 
@@ -71,13 +54,17 @@ pub mod detection {
 
     use super::Equals;
 
+    /// Finds out whether `T` has `PartialEq`.
     pub struct Probe<T>(PhantomData<T>);
 
     impl<T> Probe<T> {
+        /// The only value.
         pub const NEW: Self = Self(PhantomData);
     }
 
+    /// The answer for a type that has it.
     pub trait WithEq<T> {
+        /// Its `==`.
         fn equals(&self) -> Equals<T>;
     }
 
@@ -87,7 +74,9 @@ pub mod detection {
         }
     }
 
+    /// The answer for any other.
     pub trait WithoutEq<T> {
+        /// Nothing.
         fn equals(&self) -> Equals<T> {
             None
         }

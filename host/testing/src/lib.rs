@@ -55,8 +55,11 @@ mod cluster;
 mod database;
 mod encoding;
 mod equality;
+#[doc(hidden)]
+pub mod internal;
 mod ledger;
 mod machine;
+mod macros;
 mod relay;
 mod storm;
 mod udp_cluster;
@@ -79,12 +82,8 @@ use checked::Checked;
 use cluster::Cluster;
 pub use database::DatabaseSimulation;
 pub use equality::Equality;
-#[doc(hidden)] // For the macro `equality!`.
-pub use equality::detection;
 use ledger::Ledger;
 pub use machine::MachineSimulation;
-#[doc(hidden)] // For the tests of sealed datagrams in `host/tests/udp`.
-pub use relay::tap;
 pub use relay::{Counts, Faults, Relay};
 pub use udp_cluster::UdpCluster;
 pub use upgrade::Upgrade;

@@ -10,7 +10,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use coracle::{StateMachine, TableLimits};
-use coracle_server::limits::{DATAGRAM_BYTES, MAX_PENDING, MAX_SESSIONS};
+use coracle_server::internal::ServerInternals;
+use coracle_server::internal::limits::{DATAGRAM_BYTES, MAX_PENDING, MAX_SESSIONS};
 use coracle_server::{Reason, Server};
 use coracle_world::{Launcher, Spec};
 

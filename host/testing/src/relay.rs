@@ -5,13 +5,12 @@ mod faults;
 mod ports;
 pub mod tap;
 
-use std::fmt;
-use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
+use std::{fmt, io};
 
-use coracle_server::limits::MAX_NODES;
+use coracle_server::internal::limits::MAX_NODES;
 use mio::Waker;
 
 pub use carrier::Counts;
@@ -202,9 +201,8 @@ impl Relay {
     }
 
     /// Starts recording datagrams, and returns a handle that reads and injects them.
-    #[doc(hidden)] // For the tests of sealed datagrams in `host/tests/udp`.
     #[must_use]
-    pub fn tap(&self) -> Tap {
+    pub(crate) fn tap(&self) -> Tap {
         Tap::new(self.state.clone(), Arc::clone(&self.waker))
     }
 

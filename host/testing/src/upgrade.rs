@@ -6,7 +6,8 @@ use std::marker::PhantomData;
 use std::rc::Rc;
 
 use coracle::{Index, NodeId};
-use coracle_server::service::{changes_for, convert, digest};
+use coracle_server::internal::{changes_for, convert};
+use coracle_server::service::digest;
 use coracle_server::{Failure, Reason, Service, Session};
 use coracle_world::Launcher;
 

@@ -6,7 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use coracle_server::Service;
-use coracle_server::service::{convert, digest, round_trip};
+use coracle_server::internal::{convert, round_trip};
+use coracle_server::service::digest;
 
 use crate::Random;
 use crate::equality::{Equality, differs};

@@ -26,7 +26,7 @@ use std as os;
 
 pub use clients::*;
 pub use cluster::*;
-pub use coracle_server::address::loopback;
+pub use coracle_server::internal::address::loopback;
 pub use coracle_udp::ports::*;
 pub use coracle_udp::waiting::*;
 pub use durable::*;

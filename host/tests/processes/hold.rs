@@ -11,7 +11,8 @@ use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use coracle_server::{Session, servers_on};
+use coracle_server::Session;
+use coracle_server::internal::servers_on;
 use coracle_store::Client;
 use coracle_store::internal::open_locks;
 use coracle_udp::Stopwatch;

@@ -18,13 +18,13 @@ mod restored;
 #[cfg(feature = "etcd")]
 mod stores;
 
-use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread;
+use std::{fs, thread};
 
-use coracle_server::{Session, address};
+use coracle_server::Session;
+use coracle_server::internal::address;
 use coracle_store::Client;
 use coracle_udp::ports::is_archived;
 use serde_json::{Map, Value};

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
-use coracle_machines::store::LOCK_MARKER;
+use coracle_machines::internal::LOCK_MARKER;
 use coracle_server::address::server;
 use coracle_store::Client;
 

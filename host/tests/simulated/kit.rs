@@ -21,7 +21,7 @@ mod shared {
 use std::cell::Cell;
 use std::time::Duration;
 
-pub use coracle_server::address::loopback;
+pub use coracle_server::internal::address::loopback;
 pub use coracle_udp::waiting::PATIENCE;
 pub use shared::clients::*;
 pub use shared::cluster::*;

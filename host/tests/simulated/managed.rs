@@ -4,6 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use coracle_server::address::server;
+use coracle_server::internal::SessionInternals;
 
 use super::from_config::{configure, edit, listed};
 use super::setup::assert_refused;

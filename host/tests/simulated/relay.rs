@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use coracle::Checksum;
-use coracle::message::{Answer, Message};
-use coracle::wire;
+use coracle::internal::message::{Answer, Message};
+use coracle::internal::wire;
 
 use crate::os::{UdpSocket, thread};
 use crate::simulated::kit::{Ended, client, loopback};

@@ -2,8 +2,8 @@
 
 use std::net::{Ipv4Addr, UdpSocket};
 
-use coracle::message::{Message, Request, Want};
-use coracle::wire::{ClientRoute, Header, Route, encode};
+use coracle::internal::message::{Message, Request, Want};
+use coracle::internal::wire::{ClientRoute, Header, Route, encode};
 use coracle::{Checksum, ClientId, ClusterId, Epoch};
 use coracle_udp::Client;
 

@@ -3,16 +3,15 @@
 
 mod meddler;
 
-use std::fs;
-use std::iter;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
-use std::thread;
 use std::time::Duration;
+use std::{fs, iter, thread};
 
 use coracle::{Change, NodeId, Part, Server};
 use coracle_server::{Keyring, Session};
 use coracle_testing::Faults;
-use coracle_testing::tap::Passed;
+use coracle_testing::internal::RelayInternals;
+use coracle_testing::internal::tap::Passed;
 use coracle_udp::{Client, Failure, Stopwatch};
 use num_bigint::BigInt;
 use tempfile::TempDir;

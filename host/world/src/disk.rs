@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, Mutex};
 
-use coracle_disk::{Ballot, Recovered, Stepper};
-use coracle_server::HostStorage;
+use coracle_disk::Recovered;
+use coracle_disk::internal::{Ballot, Stepper};
+use coracle_server::internal::HostStorage;
 use rand_core::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 

@@ -10,9 +10,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use coracle::Ticks;
 use coracle_devices::network::Address;
 use coracle_devices::queue::Micros;
-use coracle_disk::{Ballot, DiskError, Identity, Options, Recovered, Stepper};
-use coracle_server::limits::DATAGRAM_BYTES;
-use coracle_server::{Environment, HostStorage, Job, Network, Traffic};
+use coracle_disk::internal::{Ballot, Stepper};
+use coracle_disk::{DiskError, Identity, Options, Recovered};
+use coracle_server::internal::limits::DATAGRAM_BYTES;
+use coracle_server::internal::{Environment, HostStorage, Job, Network, Traffic};
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use coracle::Ticks;
 use coracle_devices::queue::Micros;
-use coracle_disk::Stepper;
-use coracle_server::{End, Endpoint, Job, Network, Outbox};
+use coracle_disk::internal::Stepper;
+use coracle_server::End;
+use coracle_server::internal::{Endpoint, Job, Network, Outbox};
 
 use crate::clock::{Clock, micros};
 use crate::disk::{Disk, Work};

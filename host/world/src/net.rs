@@ -9,7 +9,7 @@ use std::time::Duration;
 use coracle_devices::chance::{Chance, mix, mix_bytes};
 use coracle_devices::network::{Address, LinkConditions, Network};
 use coracle_devices::queue::{Micros, Queue};
-use coracle_server::Transport;
+use coracle_server::internal::Transport;
 
 use crate::clock::{Clock, micros};
 use crate::task::{self, TaskId};

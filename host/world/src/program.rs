@@ -4,24 +4,24 @@ mod spec;
 
 use std::any::Any;
 use std::error::Error;
-use std::fmt;
-use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Wake;
 use std::time::Duration;
+use std::{fmt, io};
 
 use coracle::{Buffers, Full, Node, NodeId, Options, Sink, Slot, Status, Ticks};
 use coracle_disk::Identity;
 use coracle_machines::Number;
-use coracle_server::address::encode;
-use coracle_server::limits::DATAGRAM_BYTES;
-use coracle_server::{
-    CLUSTER, End, Endpoint, Environment, FastChecksum, HostNode, Member, Outbox, Restore, Server,
-    ThreadMachine, Witness,
+use coracle_server::internal::address::encode;
+use coracle_server::internal::limits::DATAGRAM_BYTES;
+use coracle_server::internal::{
+    CLUSTER, Endpoint, Environment, FastChecksum, HostNode, Member, Outbox, RestoreInternals,
+    ServerInternals, ThreadMachine,
 };
+use coracle_server::{End, Restore, Server, Witness};
 use coracle_store::internal::StoreSettings as _;
 use coracle_store::{Backup, Store, Watches};
 use rand_chacha::ChaCha8Rng;
@@ -54,7 +54,7 @@ pub(crate) trait Process {
 
 struct Running<M: ThreadMachine> {
     member: Member<M>,
-    requests: coracle_server::Inbox<M>,
+    requests: coracle_server::internal::Inbox<M>,
     woken: Arc<Woken>,
 }
 
@@ -262,7 +262,7 @@ fn place<M: ThreadMachine>(
     }
     let seed = host.net.lock().seed();
     let (member, woken) = (server.member(Box::new(host), seed)?, Arc::<Woken>::default());
-    let requests = coracle_server::Inbox::new(Arc::clone(&woken).into());
+    let requests = coracle_server::internal::Inbox::new(Arc::clone(&woken).into());
     Ok(Box::new(Running { member, requests, woken }))
 }
 
@@ -283,7 +283,7 @@ pub(crate) fn recover(spec: &Spec, mut host: Host) -> io::Result<()> {
     let raft = raft.map_err(io::Error::other)?;
     let store = Store::new(Number::default(), spec.capacity);
     let mut node: Box<HostNode<Store>> = Box::new(Node::new(raft, storage, store));
-    coracle_server::restore_stored(&mut node, stored)?;
+    coracle_server::internal::restore_stored(&mut node, stored)?;
     node.found_alone().map(drop).map_err(|error| io::Error::other(error.to_string()))
 }
 

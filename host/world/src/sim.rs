@@ -14,6 +14,7 @@ use coracle::{Member, RoleName, Status};
 use coracle_devices::network::{Address, NODES};
 use coracle_devices::queue::Micros;
 use coracle_server::address::server;
+use coracle_server::internal::SessionInternals;
 use coracle_server::{Keyring, Session};
 use coracle_store::Client;
 

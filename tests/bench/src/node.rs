@@ -2,8 +2,8 @@
 
 use std::marker::PhantomData;
 
-use coracle::message::{Message, Request, Want};
-use coracle::wire::{self, ClientRoute, Header, Route};
+use coracle::internal::message::{Message, Request, Want};
+use coracle::internal::wire::{self, ClientRoute, Header, Route};
 use coracle::{
     ClientId, Destination, Event, Index, Node, NodeId, Platform, Seal, SessionId, StateMachine,
     Ticks, Volatile,

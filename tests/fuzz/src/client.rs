@@ -1,8 +1,8 @@
 //! Feeds arbitrary replies to a client. It must accept one only while a request is pending, and
 //! complete each operation once.
 
-use coracle::message::{Answer, Message, Reply};
-use coracle::wire::{self, Header, Route};
+use coracle::internal::message::{Answer, Message, Reply};
+use coracle::internal::wire::{self, Header, Route};
 use coracle::{
     Checksum, Client, ClientEvent, ClientOptions, ClusterId, NodeId, RandomFn, Server, Ticks,
 };

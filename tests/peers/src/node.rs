@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use coracle_server::address::loopback;
-use coracle_server::{Traffic, enlarge_buffers};
+use coracle_server::internal::address::loopback;
+use coracle_server::internal::{Traffic, enlarge_buffers};
 use mio::net::UdpSocket;
 use mio::{Events, Interest, Poll, Token, Waker};
 use protobuf::Message as _;

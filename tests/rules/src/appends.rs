@@ -1,7 +1,7 @@
 //! How a follower handles an append (figure 2, "AppendEntries RPC, receiver implementation";
 //! section 5.3).
 
-use coracle::message::AppendOutcome;
+use coracle::internal::message::AppendOutcome;
 use coracle::{EntryKind, Term};
 
 use crate::harness::{

@@ -1,7 +1,7 @@
 //! How a node becomes leader (figure 2, "candidates"; section 5.2; thesis 9.6).
 
-use coracle::message::{Message, VoteReply};
-use coracle::wire::{Header, Introduction, Route};
+use coracle::internal::message::{Message, VoteReply};
+use coracle::internal::wire::{Header, Introduction, Route};
 use coracle::{Incarnation, MemberId, RoleName, Term, Ticks};
 
 use crate::harness::{

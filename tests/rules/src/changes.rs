@@ -1,10 +1,11 @@
 //! Membership changes (thesis chapter 4): one runs at a time, a refused one has no effect, and
 //! removed members are notified (PITFALLS 8 to 10 and 20).
 
-use coracle::message::{Admin, Want};
+use coracle::internal::RaftInternals;
+use coracle::internal::message::Want;
 use coracle::{
-    Address, Change, ChangeError, EntryKind, Incarnation, Index, Member, MemberId, NodeId, Part,
-    RoleName, Ticks,
+    Address, Admin, Change, ChangeError, EntryKind, Incarnation, Index, Member, MemberId, NodeId,
+    Part, RoleName, Ticks,
 };
 
 use crate::candidacy::slowly_elected_leader;

@@ -200,7 +200,10 @@ pub fn an_append_into_the_compacted_part_matches() {
     let run = bench.run(3, &[1, 1, 1]);
     let sent = bench.answers(ONE, append(1, at(1, 2), 5, run.bytes()));
     let reply = sent.append_reply_to(ONE).expect("an answer");
-    assert_eq!(reply.outcome, coracle::message::AppendOutcome::Matched(coracle::Index(5)));
+    assert_eq!(
+        reply.outcome,
+        coracle::internal::message::AppendOutcome::Matched(coracle::Index(5))
+    );
     assert_eq!(bench.raft.last(), at(1, 5));
     assert!(bench.has_applied(at(1, 5)));
 }
@@ -211,7 +214,10 @@ pub fn a_heartbeat_into_the_compacted_part_matches() {
     compact_all(&mut bench);
     let sent = bench.answers(ONE, heartbeat(1, at(1, 1), 4));
     let reply = sent.append_reply_to(ONE).expect("an answer");
-    assert_eq!(reply.outcome, coracle::message::AppendOutcome::Matched(coracle::Index(4)));
+    assert_eq!(
+        reply.outcome,
+        coracle::internal::message::AppendOutcome::Matched(coracle::Index(4))
+    );
     assert_eq!(bench.raft.base(), at(1, 4));
 }
 
@@ -289,13 +295,13 @@ pub fn logs_of_640_bytes_serve_three_nodes_for_a_thousand_commands() {
 /// Empties a follower's log, by telling it that every member holds the entries.
 fn compact_all(bench: &mut Bench) {
     let last = bench.raft.last();
-    let beat = coracle::message::Append {
+    let beat = coracle::internal::message::Append {
         term: last.term,
         prev: last,
         commit: last.index,
         everywhere: last.index,
         run: &[],
     };
-    bench.answers(ONE, coracle::message::Message::Append(beat));
+    bench.answers(ONE, coracle::internal::message::Message::Append(beat));
     bench.raft.compact(last.index);
 }

@@ -1,9 +1,10 @@
 //! What a node learns about the others when it hears no leader, and what it does when its epoch can
 //! never elect one again.
 
-use coracle::message::{Hello, HelloReply, Message, Standing};
+use coracle::internal::message::{Hello, HelloReply, Message, Standing};
+use coracle::internal::{Nonce, RaftInternals};
 use coracle::{
-    Address, Condition, EntryKind, Epoch, Incarnation, MemberId, NodeId, Nonce, RoleName, Ticks,
+    Address, Condition, EntryKind, Epoch, Incarnation, MemberId, NodeId, RoleName, Ticks,
 };
 
 use crate::harness::{
@@ -345,7 +346,7 @@ fn hellos(sent: &Sent) -> heapless::Vec<(NodeId, Nonce), 8> {
 /// The node's reply to a hello.
 fn stated_hopeless(bench: &mut Bench) -> Option<bool> {
     let ids = Bench::blank(3).drive().hello_to(ONE).expect("a hello").ids;
-    let padding = [0; coracle::message::HELLO_PADDING];
+    let padding = [0; coracle::internal::message::HELLO_PADDING];
     let hello = Hello { nonce: Nonce(77), ids, sizes: sizes(DATAGRAM_BYTES), padding };
     let sent = bench.answers_outside(life(THREE, 9), Message::Hello(hello));
     match sent.hello_reply_to(THREE)?.standing {

@@ -1,10 +1,11 @@
 //! Formation by a majority, when the operators declare a first start.
 
-use coracle::message::{BootReply, HelloReply, Message, Standing};
-use coracle::wire::{Header, Introduction, Route};
+use coracle::internal::message::{BootReply, HelloReply, Message, Standing};
+use coracle::internal::wire::{Header, Introduction, Route};
+use coracle::internal::{Nonce, RaftInternals};
 use coracle::{
-    Address, Epoch, Incarnation, Index, Member, MemberId, Members, NodeId, Nonce, Options, Part,
-    RoleName, SetupError, Term, Ticks,
+    Address, Epoch, Incarnation, Index, Member, MemberId, Members, NodeId, Options, Part, RoleName,
+    SetupError, Term, Ticks,
 };
 
 use crate::harness::{

@@ -1,10 +1,11 @@
 //! How blank nodes form an epoch, once and all together.
 
-use coracle::message::{BootReply, Hello, HelloReply, Message, Standing};
+use coracle::internal::Nonce;
+use coracle::internal::message::{BootReply, Hello, HelloReply, Message, Standing};
 use coracle::{
-    Address, EntryId, EntryKind, Epoch, Incarnation, MemberId, Members, NodeId, Nonce, RoleName,
+    Address, EntryId, EntryKind, Epoch, Incarnation, MemberId, Members, NodeId, RoleName, Term,
+    Ticks,
 };
-use coracle::{Term, Ticks};
 
 use crate::harness::{
     Bench, CLUSTER, DATAGRAM_BYTES, ELECTION_MAX, HEARTBEAT, Network, ONE, Persisting, THREE, TWO,

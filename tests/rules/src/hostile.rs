@@ -1,11 +1,10 @@
 //! Datagrams that no correct peer sends, or that arrive too late. They are dropped and counted, and
 //! have no other effect (PITFALLS 17 and 23).
 
-use coracle::message::{Append, AppendOutcome, AppendReply, Message, ReadReply};
-use coracle::wire::{Header, Introduction, Route};
-use coracle::{
-    ClusterId, EntryKind, Epoch, Incarnation, Index, MemberId, NodeId, Nonce, Term, Ticks,
-};
+use coracle::internal::Nonce;
+use coracle::internal::message::{Append, AppendOutcome, AppendReply, Message, ReadReply};
+use coracle::internal::wire::{Header, Introduction, Route};
+use coracle::{ClusterId, EntryKind, Epoch, Incarnation, Index, MemberId, NodeId, Term, Ticks};
 
 use crate::harness::{
     Bench, ELECTION_MAX, FIVE, HEARTBEAT, Network, ONE, Run, THREE, TWO, append, at, entries,
@@ -295,7 +294,7 @@ pub fn the_last_term_has_no_successor() {
             assert!(sent.vote_to(peer).is_none(), "an election in the last term, or in the first");
         }
         let asked = Term(u64::MAX);
-        let reply = coracle::message::VoteReply { term: asked, asked, granted: true };
+        let reply = coracle::internal::message::VoteReply { term: asked, asked, granted: true };
         bench.may_hear(ONE, Message::PreVoteReply(reply));
         bench.drive();
     }

@@ -1,6 +1,6 @@
 //! How a blank node joins an epoch, and stays in it.
 
-use coracle::wire::{Header, Introduction, Route};
+use coracle::internal::wire::{Header, Introduction, Route};
 use coracle::{EntryId, EntryKind, Epoch, Incarnation, NodeId, RoleName, Term};
 
 use crate::harness::{
@@ -30,7 +30,10 @@ pub fn the_first_append_takes_a_blank_node_into_the_epoch() {
     let run = bench.run(1, &[1, 1]);
     let sent = bench.answers(ONE, append(1, EntryId::default(), 2, run.bytes()));
     let reply = sent.append_reply_to(ONE).expect("it follows");
-    assert_eq!(reply.outcome, coracle::message::AppendOutcome::Matched(coracle::Index(2)));
+    assert_eq!(
+        reply.outcome,
+        coracle::internal::message::AppendOutcome::Matched(coracle::Index(2))
+    );
     assert_eq!(bench.disk.hard.epoch, bench.epoch);
     assert_eq!(bench.raft.leader(), Some(ONE));
     assert!(bench.has_applied(at(1, 2)));

@@ -1,7 +1,8 @@
 //! Storage that replaces its snapshot in the background, with a local one or the leader's (section
 //! 7; PITFALLS 16 and 22).
 
-use coracle::message::{AppendOutcome, ChunkOutcome};
+use coracle::internal::RaftInternals;
+use coracle::internal::message::{AppendOutcome, ChunkOutcome};
 use coracle::{EntryId, Index, NodeId, RoleName, SaveOutcome, Summary, Term};
 
 use crate::harness::cluster::{Cluster, Mode, Told};

@@ -1,7 +1,7 @@
 //! How a leader keeps and loses its role (figure 2, "all servers" and "leaders"; section 5.1;
 //! thesis 6.2).
 
-use coracle::message::{AppendOutcome, AppendReply, Message};
+use coracle::internal::message::{AppendOutcome, AppendReply, Message};
 use coracle::{Index, RoleName, Term, Ticks};
 
 use crate::harness::{

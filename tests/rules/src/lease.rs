@@ -1,7 +1,8 @@
 //! Reads under a lease (thesis 6.4.1; PITFALLS 12).
 
-use coracle::message::{Message, ReadRequest};
-use coracle::{Lease, Nonce, Options, SetupError, Term, Ticks};
+use coracle::internal::Nonce;
+use coracle::internal::message::{Message, ReadRequest};
+use coracle::{Lease, Options, SetupError, Term, Ticks};
 
 use crate::harness::{
     Bench, ELECTION_MIN, HEARTBEAT, ONE, Small, THREE, TWO, at, heartbeat, options, pre_vote, vote,

@@ -1,6 +1,7 @@
 //! A full resource reports that, changes nothing, and works again once there is space (PITFALLS 17,
 //! 19, 20).
 
+use coracle::internal::RaftInternals;
 use coracle::{
     Checksum, EntryId, EntryKind, Gauge, HardState, Index, LogError, Members, NodeId, ProposeError,
     Raft, Saved, SetupError, Term, Ticks, Timing,

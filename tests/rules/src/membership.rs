@@ -1,7 +1,8 @@
 //! Who counts towards which quorum (thesis 4.1 to 4.3): voters, learners, and the two halves of a
 //! joint configuration (PITFALLS 7 to 10).
 
-use coracle::message::Message;
+use coracle::internal::RaftInternals;
+use coracle::internal::message::Message;
 use coracle::{
     Change, EntryKind, Epoch, Incarnation, Index, Member, MemberId, NodeId, Part, RoleName, Term,
     Ticks,

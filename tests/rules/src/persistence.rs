@@ -1,6 +1,6 @@
 //! Persist before send (figure 2, "updated on stable storage before responding to RPCs").
 
-use coracle::message::AppendOutcome;
+use coracle::internal::message::AppendOutcome;
 use coracle::{EntryId, Index, NodeId, Output, Term, Ticks};
 
 use crate::harness::{

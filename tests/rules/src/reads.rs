@@ -1,7 +1,8 @@
 //! Linearizable reads without the log (section 8; thesis 6.4; PITFALLS 11).
 
-use coracle::message::{AppendOutcome, AppendReply, Message, ReadReply, ReadRequest};
-use coracle::{Index, Nonce, ReadError, ReadId, Term, Ticks};
+use coracle::internal::Nonce;
+use coracle::internal::message::{AppendOutcome, AppendReply, Message, ReadReply, ReadRequest};
+use coracle::{Index, ReadError, ReadId, Term, Ticks};
 
 use crate::harness::{
     Bench, ELECTION_MAX, ELECTION_MIN, FOUR, HEARTBEAT, Network, ONE, Sent, THREE, append, at,

@@ -1,9 +1,10 @@
 //! How a member that returns without its data is replaced by its new incarnation.
 
-use coracle::message::{Hello, HelloReply, Message, Standing};
+use coracle::internal::message::{Hello, HelloReply, Message, Standing};
+use coracle::internal::{Nonce, RaftInternals};
 use coracle::{
-    Address, Change, Condition, EntryKind, Epoch, Incarnation, Index, Member, MemberId, Nonce,
-    Part, RoleName,
+    Address, Change, Condition, EntryKind, Epoch, Incarnation, Index, Member, MemberId, Part,
+    RoleName,
 };
 
 use crate::harness::{
@@ -304,7 +305,7 @@ fn beat(bench: &mut Bench) {
 
 fn says_hello(bench: &mut Bench, from: MemberId) -> Sent {
     let ids = Bench::blank(3).drive().hello_to(ONE).expect("a hello").ids;
-    let padding = [0; coracle::message::HELLO_PADDING];
+    let padding = [0; coracle::internal::message::HELLO_PADDING];
     let hello = Hello { nonce: Nonce(77), ids, sizes: sizes(DATAGRAM_BYTES), padding };
     bench.answers_outside(from, Message::Hello(hello))
 }

@@ -1,7 +1,7 @@
 //! How a leader replicates its log (figure 2, "leaders"; section 5.3), and handles lost, late and
 //! duplicate replies.
 
-use coracle::message::{AppendOutcome, AppendReply, Message};
+use coracle::internal::message::{AppendOutcome, AppendReply, Message};
 use coracle::{EntryKind, ProposeError, RoleName, Term, Ticks};
 
 use crate::harness::{

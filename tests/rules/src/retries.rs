@@ -2,8 +2,8 @@
 //! the retry timeout would restart every time, and never finish.
 
 use coracle::Checksum;
-use coracle::message::{Message, Reply, Want};
-use coracle::wire;
+use coracle::internal::message::{Message, Reply, Want};
+use coracle::internal::wire;
 
 use crate::harness::HEARTBEAT;
 use crate::harness::cluster::{Cluster, Mode, Told};

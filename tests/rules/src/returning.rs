@@ -1,7 +1,7 @@
 //! An incarnation that is removed and added again (thesis 4.2.2). While catching up it replays its
 //! removal first, and must not conclude that it was removed.
 
-use coracle::message::Message;
+use coracle::internal::message::Message;
 use coracle::{Address, EntryKind, Incarnation, Index, Member, MemberId, NodeId, Part};
 
 use crate::harness::{

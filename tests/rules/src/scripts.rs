@@ -7,7 +7,7 @@ use crate::harness::{
     matched, pre_granted, terms, vote,
 };
 use coracle::Term;
-use coracle::message::{Message, VoteReply};
+use coracle::internal::message::{Message, VoteReply};
 
 /// The log of the leader of term 8 in figure 7.
 const LEADER: &[u64] = &[1, 1, 1, 4, 4, 5, 5, 6, 6, 6];

@@ -1,8 +1,9 @@
 //! How a leader sends its snapshot, in chunks, to a follower that lacks compacted entries (section
 //! 7; PITFALLS 6 and 16).
 
-use coracle::message::Message;
-use coracle::{Checksum, Ticks, wire};
+use coracle::internal::message::Message;
+use coracle::internal::{RaftInternals, wire};
+use coracle::{Checksum, Ticks};
 
 use crate::harness::behind::{
     answer, behind, behind_with, bytes_of, chunks, count, newest, numbers, tight,

@@ -1,10 +1,11 @@
 //! A complete member and its clients (thesis 6.3 and 6.4; PITFALLS 20 and 21).
 
-use coracle::message::{Message, Refusal, Request, Want};
-use coracle::wire::{self, ClientRoute, Header, Route};
+use coracle::internal::NodeInternals;
+use coracle::internal::message::{Message, Request, Want};
+use coracle::internal::wire::{self, ClientRoute, Header, Route};
 use coracle::{
     BadSnapshot, Checksum, ClientId, EntryId, EntryKind, Epoch, Gauge, Index, NodeError,
-    ProposeError, RoleName, SessionId, TableLimits, Ticks,
+    ProposeError, Refusal, RoleName, SessionId, TableLimits, Ticks,
 };
 
 use crate::harness::cluster::{Broken, Cluster, Mode, PENDING, SESSIONS, Told, command};

@@ -1,7 +1,7 @@
 //! Members' capacities. Each voter uses only as much log as the smallest has, and the commit index
 //! survives a restart. Without either, a full log could stay full forever while one voter is gone.
 
-use coracle::message::{AppendOutcome, AppendReply, Message, Want};
+use coracle::internal::message::{AppendOutcome, AppendReply, Message, Want};
 use coracle::{
     Address, Change, ChangeError, Checksum, EntryKind, Index, LogSize, Member, NodeId, Part,
     ProposeError, Raft, RecoverError, SetupError, Sizes, Term, Ticks,

@@ -1,8 +1,9 @@
 //! If commands fill the log faster than a snapshot is sent, the log waits for the transfer, within
 //! limits (PITFALLS 16 and 20).
 
-use coracle::message::Message;
-use coracle::{Checksum, Index, Options, ProposeError, SnapshotName, Ticks, wire};
+use coracle::internal::message::Message;
+use coracle::internal::{RaftInternals, wire};
+use coracle::{Checksum, Index, Options, ProposeError, SnapshotName, Ticks};
 
 use crate::harness::behind::{CHUNK_BYTES, behind_with, count, tight};
 use crate::harness::{

@@ -1,6 +1,6 @@
 //! How a follower handles a leader's snapshot (section 7; PITFALLS 6 and 16).
 
-use coracle::message::{AppendOutcome, ChunkOutcome, Message};
+use coracle::internal::message::{AppendOutcome, ChunkOutcome, Message};
 use coracle::{
     EntryId, EntryKind, Epoch, Index, Member, NodeId, RoleName, SnapshotName, Term, Ticks,
 };
@@ -447,7 +447,7 @@ pub fn impossible_chunks_harm_nobody() {
         (name(9, 64), 63, 1),
     ] {
         let (term, bytes) = (Term(1), &[7][..]);
-        let chunk = coracle::message::Chunk { term, name, chunk_bytes, number, bytes };
+        let chunk = coracle::internal::message::Chunk { term, name, chunk_bytes, number, bytes };
         bench.reacts(ONE, Message::Chunk(chunk));
         assert_eq!((bench.violation, bench.snapshots.installed), (None, None));
     }

@@ -1,7 +1,8 @@
 //! A lagging follower costs the others nothing (PITFALLS 16 and 20).
 
-use coracle::message::Message;
-use coracle::{Checksum, Index, RoleName, Ticks, wire};
+use coracle::internal::message::Message;
+use coracle::internal::{RaftInternals, wire};
+use coracle::{Checksum, Index, RoleName, Ticks};
 
 use crate::harness::behind::{
     answer, answer_appends, behind, behind_with, chunks, commit_by_one, newest, numbers, tight,

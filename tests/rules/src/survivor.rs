@@ -1,7 +1,9 @@
 //! How the last survivor of a cluster continues alone, on its operator's request.
 
-use coracle::message::{Admin, Want};
-use coracle::{EntryId, Epoch, FoundAloneError, HardState, NodeId, Part, RoleName, Term, Ticks};
+use coracle::internal::message::Want;
+use coracle::{
+    Admin, EntryId, Epoch, FoundAloneError, HardState, NodeId, Part, RoleName, Term, Ticks,
+};
 
 use crate::harness::cluster::{Cluster, Told, command};
 use crate::harness::{ELECTION_MAX, HEARTBEAT};

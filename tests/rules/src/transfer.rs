@@ -1,7 +1,8 @@
 //! Leadership transfer (thesis 3.10; PITFALLS 13), and priorities.
 
-use coracle::message::{Admin, Want};
-use coracle::{NodeId, ProposeError, RoleName, Term, Ticks, TransferError};
+use coracle::internal::RaftInternals;
+use coracle::internal::message::Want;
+use coracle::{Admin, NodeId, ProposeError, RoleName, Term, Ticks, TransferError};
 
 use crate::candidacy::slowly_elected_leader;
 use crate::harness::cluster::{Cluster, Told};

@@ -3,7 +3,7 @@
 //! `cargo test -p coracle-rules print_vectors -- --ignored --nocapture` prints them
 //! again, after a change that is meant (`wire!:`).
 
-use coracle::wire::{self, Header, Introduction, Route};
+use coracle::internal::wire::{self, Header, Introduction, Route};
 use coracle::{Checksum, Epoch, Incarnation, MemberId, Members};
 
 use crate::wire::{Datagram, KINDS, route, sample};
@@ -96,7 +96,9 @@ fn is_postcard<T: serde::Serialize>(which: usize, value: &T, tail: &[u8]) {
 
 /// The epoch is the hash of the member list, so this hash is part of the format too.
 pub fn the_same_members_form_the_same_epoch_everywhere() {
-    let coracle::message::Message::Boot(members) = sample(2) else { panic!("the members") };
+    let coracle::internal::message::Message::Boot(members) = sample(2) else {
+        panic!("the members")
+    };
     assert_eq!(members.epoch(crate::harness::CLUSTER).0, EPOCH);
     assert_ne!(members.epoch(coracle::ClusterId(1)).0, EPOCH);
 }
@@ -104,7 +106,9 @@ pub fn the_same_members_form_the_same_epoch_everywhere() {
 /// Members are sorted and unique, each has a usable datagram size, and each half has a voter with
 /// an incarnation.
 pub fn malformed_members_are_rejected() {
-    let coracle::message::Message::Boot(members) = sample(2) else { panic!("the members") };
+    let coracle::internal::message::Message::Boot(members) = sample(2) else {
+        panic!("the members")
+    };
     let good: heapless::Vec<u8, 57> = members.bytes().iter().copied().collect();
     assert!(Members::parse(&good).is_some());
     let with = |place: usize, bytes: &[u8]| {

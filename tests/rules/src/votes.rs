@@ -1,6 +1,6 @@
 //! What a voter does (figure 2, "RequestVote RPC"; sections 5.2 and 5.4.1; thesis 4.2.3 and 9.6).
 
-use coracle::wire::{Header, Introduction, Route};
+use coracle::internal::wire::{Header, Introduction, Route};
 use coracle::{Incarnation, MemberId, Term, Ticks};
 
 use crate::harness::{

@@ -1,7 +1,8 @@
 //! Planned restarts of members without storage, from an image of the node left in memory.
 
-use coracle::message::Message;
-use coracle::wire::{self, Header, Introduction, Route};
+use coracle::internal::NodeInternals;
+use coracle::internal::message::Message;
+use coracle::internal::wire::{self, Header, Introduction, Route};
 use coracle::{
     Checksum, ClusterId, Event, HardState, Index, Lease, MemberId, Node, NodeError, NodeId,
     Options, Raft, ResumeError, RetireError, Ticks,

@@ -1,17 +1,19 @@
 //! The wire format (PITFALLS invariant 15 and 23): each value has one encoding, and no other is
 //! accepted.
 
-use coracle::message::{
-    Admin, AdminAnswer, Answer, Append, AppendOutcome, AppendReply, BootReply, Chunk, ChunkOutcome,
-    ChunkReply, Hello, HelloReply, Message, ReadReply, ReadRequest, Refusal, Reply, Request,
-    Standing, TimeoutNow, VoteReply, VoteRequest, Want,
+use coracle::internal::Nonce;
+use coracle::internal::message::{
+    Answer, Append, AppendOutcome, AppendReply, BootReply, Chunk, ChunkOutcome, ChunkReply, Hello,
+    HelloReply, Message, ReadReply, ReadRequest, Reply, Request, Standing, TimeoutNow, VoteReply,
+    VoteRequest, Want,
 };
-use coracle::wire::{
-    self, ClientRoute, DecodeError, HEADER_BYTES, Header, Introduction, MAX_NUMBER, Route,
+use coracle::internal::wire::{
+    self, ClientRoute, HEADER_BYTES, Header, Introduction, MAX_NUMBER, Route,
 };
 use coracle::{
-    Address, Change, ChangeError, Checksum, ClientId, Epoch, FoundAloneError, Incarnation, Index,
-    MemberId, Members, NodeId, Nonce, Seal, SessionId, SnapshotName, Term, TransferError,
+    Address, Admin, AdminAnswer, Change, ChangeError, Checksum, ClientId, DecodeError, Epoch,
+    FoundAloneError, Incarnation, Index, MemberId, Members, NodeId, Refusal, Seal, SessionId,
+    SnapshotName, Term, TransferError,
 };
 
 use crate::harness::{Bench, CLUSTER, ONE, Random, THREE, TWO, at, sizes};

@@ -1,6 +1,7 @@
 //! Witnesses: voters without a log, in clusters of two servers and a third vote.
 
-use coracle::message::AppendOutcome::Matched;
+use coracle::internal::NodeInternals;
+use coracle::internal::message::AppendOutcome::Matched;
 use coracle::{Condition, EntryId, Epoch, Index, ProposeError, RoleName, Ticks, TransferError};
 
 use crate::harness::cluster::{Cluster, Third, Told};
@@ -135,7 +136,7 @@ pub fn a_witness_serves_nobody() {
         let leader = cluster.leader().expect("somebody leads");
         let refused = Err(TransferError::Witness);
         assert_eq!(cluster.nodes[leader].transfer(Some(THREE)), refused);
-        cluster.ask(2, 1, coracle::message::Want::Query { query: &[0] });
+        cluster.ask(2, 1, coracle::internal::message::Want::Query { query: &[0] });
         let id = cluster.nodes[leader].raft().member().id;
         assert_eq!(cluster.told(), Some(Told::NotLeader(Some(id))));
         cluster.is_down = [true, true, false];

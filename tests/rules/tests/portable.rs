@@ -28,7 +28,9 @@ fn print_vectors() {
             (0..hex.len()).step_by(84).map(|at| &hex[at..hex.len().min(at + 84)]).collect();
         println!("        \"{}\",\n    ),", lines.join("\\\n         "));
     }
-    let coracle::message::Message::Boot(members) = sample(2) else { panic!("the members") };
+    let coracle::internal::message::Message::Boot(members) = sample(2) else {
+        panic!("the members")
+    };
     println!("EPOCH {:#x}", members.epoch(coracle_rules::harness::CLUSTER).0);
 }
 

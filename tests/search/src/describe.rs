@@ -1,8 +1,8 @@
 //! Formats runs as text.
 
 use coracle::Checksum;
-use coracle::message::{AppendOutcome, Message};
-use coracle::wire;
+use coracle::internal::message::{AppendOutcome, Message};
+use coracle::internal::wire;
 
 use crate::atlas::{Atlas, Cause};
 use crate::member::{is_lending, name};

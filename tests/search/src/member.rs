@@ -1,7 +1,7 @@
 //! One member: the real core, its disk, and the events that it can handle.
 
-use coracle::message::{AppendOutcome, Message};
-use coracle::wire;
+use coracle::internal::message::{AppendOutcome, Message};
+use coracle::internal::{RaftInternals, wire};
 use coracle::{
     Address, Array, Change, Checksum, ClusterId, EntryId, EntryKind, Index, MemberId, Members,
     NodeId, Options, Output, Part, Raft, RoleName, Saved, Ticks, Timing,

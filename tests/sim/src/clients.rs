@@ -2,10 +2,9 @@
 
 mod keeping;
 
-use coracle::message::Refusal;
 use coracle::{
-    Checksum, Client as CoreClient, ClientEvent, ClientOptions, Fate, Outcome, Server, StartError,
-    Ticks,
+    Checksum, Client as CoreClient, ClientEvent, ClientOptions, Fate, Outcome, Refusal, Server,
+    StartError, Ticks,
 };
 use rand_core::SeedableRng as _;
 use rand_xoshiro::Xoshiro256PlusPlus;
@@ -14,8 +13,7 @@ use crate::chance::{Chance, mix};
 use crate::excuses;
 use crate::history::{History, Wish};
 use crate::invariants::{Chronicle, Endings, Verdict, ensure};
-use crate::machine::encode_command;
-use crate::machine::{Change, OperationId, WRITE_STEP};
+use crate::machine::{Change, OperationId, WRITE_STEP, encode_command};
 use crate::network::{Address, NODES};
 use crate::plan::{ClientPlan, Plan, Spans};
 use crate::queue::Micros;

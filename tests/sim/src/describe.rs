@@ -1,7 +1,7 @@
 //! Formats datagrams for traces.
 
-use coracle::message::{Message, Request, Want};
-use coracle::wire::{Route, decode};
+use coracle::internal::message::{Message, Request, Want};
+use coracle::internal::wire::{Route, decode};
 use coracle::{Checksum, Index};
 
 use crate::entries::walk;

@@ -2,13 +2,14 @@
 //! so these model a sender that knows the cluster but cannot name a live pair of members. They come
 //! from strangers or from the receiver itself, or name lives and epochs that do not exist.
 
-use coracle::message::{
+use coracle::internal::Nonce;
+use coracle::internal::message::{
     Append, AppendOutcome, AppendReply, Hello, Message, VoteReply, VoteRequest,
 };
-use coracle::wire::{Header, Introduction, Route, encode};
+use coracle::internal::wire::{Header, Introduction, Route, encode};
 use coracle::{
     Checksum, ClusterId, EntryId, Epoch, HardState, Incarnation, Index, LogSize, MemberId, NodeId,
-    Nonce, Sizes, Term,
+    Sizes, Term,
 };
 
 use crate::chance::Chance;

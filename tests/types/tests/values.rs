@@ -6,7 +6,8 @@ use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, FixedOffset, Local, NaiveDate, TimeDelta, Utc};
-use coracle_server::service::{digest, round_trip};
+use coracle_server::internal::round_trip;
+use coracle_server::service::digest;
 use coracle_server::{Server, Service, ServiceHandle};
 use coracle_types::{Holder, Value, upgrade};
 use proptest::collection::vec;

@@ -6,13 +6,13 @@ use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
-use coracle::message::{Admin, AdminAnswer};
 use coracle::{
-    Change, Checksum, ClientEvent, ClientOptions, ClusterId, ENVELOPE_BYTES, Fate, Index, Members,
-    NodeId, Outcome, Part, Server, Status, Ticks,
+    Admin, AdminAnswer, Change, Checksum, ClientEvent, ClientOptions, ClusterId, ENVELOPE_BYTES,
+    Fate, Index, Members, NodeId, Outcome, Part, Server, Status, Ticks,
 };
 use coracle_machines::{Answer, Command, Integer, Key, Query, Response};
-use coracle_server::{Addressee, ClientSealing, Endpoint, Keyring};
+use coracle_server::Keyring;
+use coracle_server::internal::{Addressee, ClientSealing, Endpoint};
 use num_bigint::{BigInt, Sign};
 use rand_core::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;

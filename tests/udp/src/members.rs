@@ -5,8 +5,10 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use coracle::Ticks;
-use coracle_server::address::{loopback, server};
-use coracle_server::{Filter, Handle, Server, Session, ThreadMachine, Way};
+use coracle_server::address::server;
+use coracle_server::internal::address::loopback;
+use coracle_server::internal::{Filter, ThreadMachine, Way};
+use coracle_server::{Handle, Server, Session};
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
 

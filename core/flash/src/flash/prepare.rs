@@ -3,7 +3,7 @@
 //! Nothing is erased before an operation asks for it. A restart forgets every erase, so erasing
 //! earlier would add wear.
 
-use coracle::internal::Upcoming;
+use coracle::Upcoming;
 use embedded_storage::nor_flash::NorFlash;
 
 use super::Flash;

@@ -1,7 +1,6 @@
 //! Erasing one page per turn of a node.
 
-use coracle::internal::Upcoming;
-use coracle::{EntryId, SaveOutcome, Saving, SnapshotName, Staging, Storage, Ticks};
+use coracle::{EntryId, SaveOutcome, Saving, SnapshotName, Staging, Storage, Ticks, Upcoming};
 use coracle_flash::{Flash, FlashError, Layout, Ring};
 
 use crate::node::{ADDEND, Chip, PAGES, begin};

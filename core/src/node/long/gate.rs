@@ -41,7 +41,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 {
     /// Whether this node, as leader, would take a long command now. It asks the members that have
     /// not confirmed that they apply them, so poll afterwards.
-    pub fn long_readiness(&mut self) -> LongReadiness {
+    pub(crate) fn long_readiness(&mut self) -> LongReadiness {
         match self.check_members() {
             Ok(()) if self.long.run.is_some() => LongReadiness::Busy,
             Ok(()) => LongReadiness::Ready,

@@ -38,7 +38,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     ///
     /// Call it before polling, for as long as somebody waits for changes at this node. It sends at
     /// most one datagram per two election timeouts, and none while the cluster is idle.
-    pub fn await_commits(&mut self) {
+    pub(crate) fn await_commits(&mut self) {
         let (term, now) = (self.raft.term(), self.raft.now());
         let (asked_in, asked_at) = self.long.signals.requested;
         let is_due =

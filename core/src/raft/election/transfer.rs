@@ -114,15 +114,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Whether [`never_lead`](Self::never_lead) was called.
     #[must_use]
-    pub const fn never_leads(&self) -> bool {
+    pub(crate) const fn never_leads(&self) -> bool {
         self.never_leads
     }
 
     /// Whether this node leads, and would try other successors before `id` because a transfer to it
     /// has failed.
-    #[doc(hidden)] // For `coracle-server`.
     #[must_use]
-    pub fn has_failed_to_succeed(&self, id: NodeId) -> bool {
+    pub(crate) fn has_failed_to_succeed(&self, id: NodeId) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         self.links
             .iter()

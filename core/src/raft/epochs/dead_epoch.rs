@@ -239,7 +239,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// or if too many voters in either half have lost their data or are witnesses ahead of it. The
     /// node may just be behind, so it still follows, votes and acknowledges.
     #[must_use]
-    pub fn is_hopeless(&self) -> bool {
+    pub(crate) fn is_hopeless(&self) -> bool {
         !matches!(self.role, Role::Blank(_))
             && (self.listing().is_none() || self.has_lost_majority())
     }

@@ -35,9 +35,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     ///
     /// If that cluster's leader was started with the same ids, it adds the node automatically.
     /// Otherwise it must be sent a [`Change::Add`](crate::Change::Add), as `coracle-server` does.
-    #[doc(hidden)] // For `coracle-server`.
     #[must_use]
-    pub fn is_expected(&self) -> bool {
+    pub(crate) fn is_expected(&self) -> bool {
         matches!(self.role, Role::Blank(_)) && self.now < self.other_cluster.until()
     }
 

@@ -77,7 +77,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     ///
     /// # Errors
     /// [`FoundAloneError`] gives the reason.
-    pub fn may_found_alone(&self, epoch: Epoch) -> Result<(), FoundAloneError> {
+    pub(crate) fn may_found_alone(&self, epoch: Epoch) -> Result<(), FoundAloneError> {
         self.can_found_alone()?;
         if self.hard.epoch != epoch {
             return Err(FoundAloneError::OtherEpoch(self.hard.epoch));

@@ -71,7 +71,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Whether the latest configuration is joint or uncommitted.
     #[must_use]
-    pub fn is_changing(&self) -> bool {
+    pub(crate) fn is_changing(&self) -> bool {
         self.quorums.is_joint || self.configuration.index > self.commit
     }
 

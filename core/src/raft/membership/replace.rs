@@ -161,8 +161,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     ///
     /// A leader does not add them automatically, and a blank node forms no cluster with them. Their
     /// stored data is untouched: restart them with it, and they continue.
-    #[doc(hidden)] // For `coracle-server`.
-    pub fn forgetful(&self) -> impl Iterator<Item = MemberId> + '_ {
+    pub(crate) fn forgetful(&self) -> impl Iterator<Item = MemberId> + '_ {
         let members = self.links.iter().enumerate().map(|(peer, link)| {
             let incarnation = match &self.role {
                 Role::Blank(_) => link.blank,
@@ -205,9 +204,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Whether this node is blank and has no storage, while others store a cluster's state. If it
     /// is a member that was started without its storage, that cluster will not add it.
-    #[doc(hidden)] // For `coracle-server`.
     #[must_use]
-    pub fn lacks_storage(&self) -> bool {
+    pub(crate) fn lacks_storage(&self) -> bool {
         let Role::Blank(formation) = &self.role else { return false };
         !self.hard.incarnation.is_stored() && formation.stored != PeerSet::EMPTY
     }

@@ -192,9 +192,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Whether the node knows of no configuration that has listed it.
-    #[doc(hidden)] // For `coracle-server`.
     #[must_use]
-    pub fn is_unlisted(&self) -> bool {
+    pub(crate) fn is_unlisted(&self) -> bool {
         !self.own_membership.was_listed()
     }
 

@@ -27,8 +27,7 @@ pub struct NarrowPath {
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// The followers to which this leader sends reduced datagrams, because their network paths drop
     /// larger ones.
-    #[doc(hidden)] // For `coracle-server`.
-    pub fn narrow_paths(&self) -> impl Iterator<Item = NarrowPath> + '_ {
+    pub(crate) fn narrow_paths(&self) -> impl Iterator<Item = NarrowPath> + '_ {
         let progress = match &self.role {
             Role::Leader(leader) => leader.progress.as_slice(),
             Role::Blank(_) | Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => &[],

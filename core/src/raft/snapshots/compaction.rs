@@ -77,13 +77,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Whether every member holds enough entries to make dropping them worthwhile: a quarter of the
     /// log, or a single entry if an append has failed for lack of space.
     #[must_use]
-    pub fn has_enough_to_drop(&self) -> bool {
+    pub(crate) fn has_enough_to_drop(&self) -> bool {
         self.is_worth_compacting(self.compactable())
     }
 
     /// The last entry that may be dropped: it is applied and durable here, and every member has it.
     #[must_use]
-    pub fn compactable(&self) -> Index {
+    pub(crate) fn compactable(&self) -> Index {
         let everywhere = match &self.role {
             Role::Leader(leader) => self.index_on_all_members(leader),
             Role::Blank(_) | Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {
@@ -172,7 +172,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Whether a snapshot is being sent to a responsive follower. A new snapshot would restart that
     /// transfer.
     #[must_use]
-    pub fn is_sending_snapshot(&self) -> bool {
+    pub(crate) fn is_sending_snapshot(&self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let since = self.now.since(self.options.timing.election_min);
         leader.progress.iter().any(|progress| {
@@ -183,9 +183,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Whether a follower is accepting chunks, or may still be installing them. One whose disk is
     /// full or hangs answers too, but must not postpone our next snapshot.
     #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
     #[must_use]
-    pub fn is_transfer_advancing(&self) -> bool {
+    pub(crate) fn is_transfer_advancing(&self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         leader.progress.iter().enumerate().any(|(peer, progress)| {
             let CatchUp::Snapshot(chunks) = &progress.catch_up else { return false };

@@ -241,7 +241,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Whether the staged pieces may still be needed. If not, the storage can free them.
     #[must_use]
-    pub fn is_receiving_snapshot(&self) -> bool {
+    pub(crate) fn is_receiving_snapshot(&self) -> bool {
         self.has_incoming_snapshot()
             && self.incoming.is_some_and(|incoming| !self.already_has(incoming.name))
     }

@@ -95,9 +95,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Whether a follower that answers is waiting for a snapshot, or receiving one.
     #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
     #[must_use]
-    pub fn is_snapshot_needed_by_follower(&self) -> bool {
+    pub(crate) fn is_snapshot_needed_by_follower(&self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         leader.progress.iter().enumerate().any(|(peer, progress)| {
             self.followers.contains(peer)
@@ -108,9 +107,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Whether a leader's snapshot has been accepted, but is not on the disk yet.
     #[cfg(feature = "alloc")]
-    #[doc(hidden)] // For coracle-server.
     #[must_use]
-    pub const fn is_installing(&self) -> bool {
+    pub(crate) const fn is_installing(&self) -> bool {
         self.durability.is_installing()
     }
 

@@ -21,7 +21,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Times are relative to now, and expired deadlines count as now. Counters, round-trip
     /// estimates and the random generator are excluded.
     #[must_use]
-    pub fn fingerprint(&self) -> u64 {
+    pub(crate) fn fingerprint(&self) -> u64 {
         let mut hash = Hash::new(u64::from(self.options.id.0));
         hash.add(self.hard.incarnation.0);
         hash.add(self.hard.epoch.0);

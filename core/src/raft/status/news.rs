@@ -30,7 +30,7 @@ pub struct Situation {
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// The node's current situation.
     #[must_use]
-    pub fn situation(&self) -> Situation {
+    pub(crate) fn situation(&self) -> Situation {
         Situation {
             epoch: self.hard.epoch,
             term: self.hard.term,

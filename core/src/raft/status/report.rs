@@ -94,9 +94,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Whether a follower is receiving or restoring a snapshot, or does not keep up with its leader.
-    #[doc(hidden)] // For coracle-server.
     #[must_use]
-    pub fn is_far_behind(&self) -> bool {
+    pub(crate) fn is_far_behind(&self) -> bool {
         let leader_commit = self.own_membership.leader_commit();
         let lacks_entries = leader_commit != UNKNOWN_COMMIT && leader_commit > self.commit;
         self.is_receiving_snapshot() || self.is_restoring() || self.lag.is_behind() && lacks_entries
@@ -267,7 +266,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Whether the node is blank and configured for the cluster's first start.
     #[must_use]
-    pub const fn is_first_start(&self) -> bool {
+    pub(crate) const fn is_first_start(&self) -> bool {
         matches!(self.role, Role::Blank(_)) && self.options.is_first_start
     }
 
@@ -289,13 +288,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// The configuration at the last applied entry.
     #[must_use]
-    pub fn applied_configuration(&self) -> Configuration<N> {
+    pub(crate) fn applied_configuration(&self) -> Configuration<N> {
         self.configuration_at(self.applied)
     }
 
     /// The stored snapshot, which can be sent to followers.
     #[must_use]
-    pub const fn kept_snapshot(&self) -> Option<SnapshotName> {
+    pub(crate) const fn kept_snapshot(&self) -> Option<SnapshotName> {
         self.snapshot
     }
 }

@@ -217,10 +217,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Whether another thread restores the state machine from a leader's snapshot. Commands and
     /// reads wait for it. The node cannot lead meanwhile, because its own vote is written after
     /// that snapshot.
-    #[doc(hidden)] // For coracle-server.
     #[inline]
     #[must_use]
-    pub const fn is_restoring(&self) -> bool {
+    pub(crate) const fn is_restoring(&self) -> bool {
         #[cfg(feature = "alloc")]
         return self.durability.is_restoring;
         #[cfg(not(feature = "alloc"))]
@@ -249,9 +248,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     ///
     /// Beyond that, the log counts as full for commands, on leaders and followers alike, but not
     /// for other entries. The default, `usize::MAX`, means no limit.
-    #[doc(hidden)] // For `Node`, which asks its storage.
     #[inline]
-    pub fn set_room(&mut self, bytes: usize) {
+    pub(crate) fn set_room(&mut self, bytes: usize) {
         let waiting = match bytes {
             usize::MAX => 0,
             _ => self.log.bytes_between(self.durability.submitted, self.log.last().index),

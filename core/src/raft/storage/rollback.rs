@@ -41,8 +41,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Call it now and then for a member that campaigns from a second address while it is heard at
     /// its usual one, and send the datagram to the second address. A leader also appends an empty
     /// entry, so that the next call exposes even a copy that is up to date now.
-    #[doc(hidden)] // For `coracle-server`.
-    pub fn challenge(&mut self, id: NodeId, buffer: &mut [u8]) -> Option<usize> {
+    pub(crate) fn challenge(&mut self, id: NodeId, buffer: &mut [u8]) -> Option<usize> {
         let is_voter = |peer: &usize| self.quorums.peers().contains(*peer);
         let mut peers = (0..self.links.len()).filter(|peer| self.id_of(*peer) == id);
         let peer = peers.clone().find(is_voter).or_else(|| peers.next())?;

@@ -1,7 +1,8 @@
 //! What a client shows of its session, and how it shares one.
 
-use coracle::message::Answer;
-use coracle::wire::MAX_NUMBER;
+use coracle::internal::ClientInternals;
+use coracle::internal::message::Answer;
+use coracle::internal::wire::MAX_NUMBER;
 use coracle::{EntryId, Epoch, RetryError, SessionId, StartError, Ticket};
 
 use super::{Asker, answer, client, sent};

@@ -1,6 +1,6 @@
 //! A client's timeout follows the round trips that it measures.
 
-use coracle::message::Answer;
+use coracle::internal::message::Answer;
 use coracle::{Checksum, Client, ClientOptions, ClusterId, Index, RandomFn, Ticks};
 
 use super::{Asker, answer, sent, servers};

@@ -1,6 +1,7 @@
 //! Members without storage come back blank, receive the log or a snapshot, and regain their vote.
 
 use coracle::Part;
+use coracle::internal::RaftInternals;
 
 use super::commands::{load, measure};
 use super::keep_to_budgets;

@@ -1,7 +1,8 @@
 //! A term that no cluster can have reached.
 
-use coracle::message::{Message, VoteRequest};
-use coracle::{Checksum, Destination, Dropped, EntryId, Event, Term, wire};
+use coracle::internal::message::{Message, VoteRequest};
+use coracle::internal::wire;
+use coracle::{Checksum, Destination, Dropped, EntryId, Event, Term};
 
 use crate::support::cluster::{Cluster, HEARTBEAT};
 

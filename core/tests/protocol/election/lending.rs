@@ -1,8 +1,8 @@
 //! Lending entries to a candidate: the request, who answers, and late answers. These two messages
 //! are not public, so they are encoded here as `core/WIRE.md` specifies.
 
-use coracle::message::{Append, Message, VoteReply};
-use coracle::wire::{self, Header, Route};
+use coracle::internal::message::{Append, Message, VoteReply};
+use coracle::internal::wire::{self, Header, Route};
 use coracle::{EntryId, EntryKind, Index, LogSize, NodeId, RoleName, Sizes, Term, Ticks};
 
 use crate::support::harness::{

@@ -1,5 +1,6 @@
 //! A leader that hands over to a voter with a shorter log.
 
+use coracle::internal::NodeInternals;
 use coracle::{EntryId, NodeId, RoleName, TransferError};
 
 use crate::support::cluster::{Cluster, HEARTBEAT};

@@ -1,6 +1,6 @@
 //! Elections where a round trip takes longer than an election timeout.
 
-use coracle::message::{Message, VoteReply};
+use coracle::internal::message::{Message, VoteReply};
 use coracle::{RoleName, Term, Ticks};
 
 use crate::support::harness::{

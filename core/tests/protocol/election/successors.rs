@@ -1,6 +1,7 @@
 //! Whom a leader picks as its successor after transfers have failed.
 
-use coracle::message::{Message, VoteReply};
+use coracle::internal::RaftInternals;
+use coracle::internal::message::{Message, VoteReply};
 use coracle::{NodeId, Term};
 
 use crate::support::harness::{Bench, FIVE, FOUR, ONE, THREE};

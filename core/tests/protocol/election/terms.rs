@@ -1,8 +1,9 @@
 //! What terms reveal about proposals, and implausible terms.
 
-use coracle::message::{Message, ReadReply, ReadRequest};
-use coracle::wire::{Header, Route};
-use coracle::{EntryId, EntryKind, Index, Nonce, ProposalFate, Term};
+use coracle::internal::Nonce;
+use coracle::internal::message::{Message, ReadReply, ReadRequest};
+use coracle::internal::wire::{Header, Route};
+use coracle::{EntryId, EntryKind, Index, ProposalFate, Term};
 
 use crate::support::harness::{
     Bench, Forged, ONE, Run, append, at, chunk_taken, configuration, granted, heartbeat, matched,

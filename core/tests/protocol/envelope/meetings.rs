@@ -1,6 +1,6 @@
 //! Handshakes with processes that restart, move, or find the table full.
 
-use coracle::message::Want;
+use coracle::internal::message::Want;
 use coracle::{Key, Refused};
 
 use super::processes::{Process, SECRET, Sent, answer, meet, request, say, tick};

@@ -1,7 +1,7 @@
 //! Processes that seal their datagrams, and the network between them.
 
-use coracle::message::{Message, Request, Want};
-use coracle::wire::{self, ClientRoute, Header, Route};
+use coracle::internal::message::{Message, Request, Want};
+use coracle::internal::wire::{self, ClientRoute, Header, Route};
 use coracle::{
     Address, Checksum, ClientId, ClusterId, Destination, ENVELOPE_BYTES, ENVELOPE_FRONT, Envelope,
     Epoch, Key, MEETING_BYTES, NodeId, Opened, Refused, Ticks,

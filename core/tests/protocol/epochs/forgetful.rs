@@ -1,6 +1,7 @@
 //! Nodes that come back without the storage that they had.
 
-use coracle::message::Standing;
+use coracle::internal::RaftInternals;
+use coracle::internal::message::Standing;
 use coracle::{Epoch, MemberId};
 
 use super::inquiries::{durable, greets, next_nonce, says, volatile};

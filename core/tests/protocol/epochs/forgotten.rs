@@ -1,6 +1,7 @@
 //! A node started without its storage does not replace its earlier incarnation, which can still
 //! come back with all its data.
 
+use coracle::internal::RaftInternals;
 use coracle::{Address, Change, Condition, Member, MemberId, Part, RoleName};
 
 use crate::support::cluster::{Cluster, HEARTBEAT};

@@ -1,7 +1,8 @@
 //! What holds a blank node back from forming a cluster, and when a founder campaigns.
 
-use coracle::message::{BootReply, Message, Standing};
-use coracle::wire::{self, Header, Introduction, Route};
+use coracle::internal::RaftInternals;
+use coracle::internal::message::{BootReply, Message, Standing};
+use coracle::internal::wire::{self, Header, Introduction, Route};
 use coracle::{
     Address, Change, Checksum, ClusterId, Epoch, Incarnation, Index, Members, NodeId, Part,
     RoleName, Ticks,

@@ -1,9 +1,10 @@
 //! Whose answers a node needs before it declares its epoch dead, and what those answers prove.
 
-use coracle::message::{HelloReply, Message, Standing};
+use coracle::internal::message::{HelloReply, Message, Standing};
+use coracle::internal::{NodeInternals, Nonce, RaftInternals};
 use coracle::{
-    Address, Condition, EntryKind, Epoch, Incarnation, Index, Member, MemberId, Node, NodeId,
-    Nonce, Part, Raft, Sizes, Ticks,
+    Address, Condition, EntryKind, Epoch, Incarnation, Index, Member, MemberId, Node, NodeId, Part,
+    Raft, Sizes, Ticks,
 };
 
 use crate::support::harness::cluster::{Board, Medium, PENDING, SESSIONS, Sum};

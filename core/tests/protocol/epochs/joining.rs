@@ -1,9 +1,10 @@
 //! How nodes join an epoch, who is added to it, and when it is abandoned.
 
-use coracle::message::{BootReply, HELLO_PADDING, Hello, HelloReply, Message, Standing};
+use coracle::internal::message::{BootReply, HELLO_PADDING, Hello, HelloReply, Message, Standing};
+use coracle::internal::{Nonce, RaftInternals};
 use coracle::{
-    Address, Change, Condition, Epoch, Incarnation, Index, MemberId, Node, NodeId, Nonce, Options,
-    Part, RoleName, Sizes, Ticks,
+    Address, Change, Condition, Epoch, Incarnation, Index, MemberId, Node, NodeId, Options, Part,
+    RoleName, Sizes, Ticks,
 };
 
 use crate::support::harness::cluster::{Board, Medium, PENDING, SESSIONS, Sum};
@@ -108,7 +109,7 @@ fn a_node_leaves_a_dead_epoch_only_if_it_holds_nothing_of_it() {
         ("what was made of entries that all have dropped", |bench| {
             let run = bench.run(2, &[1]);
             let (term, prev, upto) = (bench.raft.term(), at(1, 1), Index(2));
-            let all = coracle::message::Append {
+            let all = coracle::internal::message::Append {
                 term,
                 prev,
                 commit: upto,

@@ -1,7 +1,8 @@
 //! Blank founders beside a cluster that has outgrown them, and two clusters at one address.
 
-use coracle::message::Message;
-use coracle::wire::{Header, Introduction, Route};
+use coracle::internal::RaftInternals;
+use coracle::internal::message::Message;
+use coracle::internal::wire::{Header, Introduction, Route};
 use coracle::{Epoch, NodeId, RoleName, Ticks};
 
 use crate::support::harness::cluster::Cluster;
@@ -18,7 +19,8 @@ fn stranger(to: NodeId, message: Message<'_>) -> Vec<u8> {
     let route = Route::Full(Introduction { cluster: CLUSTER, epoch: Epoch(99), from, to });
     let mut buffer = [0; 200];
     let header = Header { number: 1, route };
-    let length = coracle::wire::encode(&header, &message, &coracle::Checksum, &mut buffer);
+    let length =
+        coracle::internal::wire::encode(&header, &message, &coracle::Checksum, &mut buffer);
     buffer[..length.unwrap()].to_vec()
 }
 

@@ -1,5 +1,6 @@
 //! Recovery from one survivor, in the middle of the protocol's other extensions.
 
+use coracle::internal::RaftInternals;
 use coracle::{Change, NodeId, RoleName};
 
 use crate::support::harness::ELECTION_MAX;

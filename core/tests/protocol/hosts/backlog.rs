@@ -1,6 +1,7 @@
 //! A node that has paused applying still does everything else.
 
 use coracle::Ticks;
+use coracle::internal::NodeInternals;
 
 use super::notes::{NOTE, Note};
 use super::setup::{Cluster, Drive, HOST, Said, command, formed, ready};

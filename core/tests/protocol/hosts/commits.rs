@@ -1,6 +1,7 @@
 //! Followers that ask to hear of commits at once.
 
-use coracle::message::Want;
+use coracle::internal::NodeInternals;
+use coracle::internal::message::Want;
 
 use super::notes::{NOTE, Note};
 use super::setup::{Cluster, Drive, HOST, Member, TIMEOUT, command, formed, ready};

@@ -1,5 +1,7 @@
 //! Compaction on nodes that store nothing.
 
+use coracle::internal::NodeInternals;
+
 use super::notes::{NOTE, Note};
 use super::setup::{Drive, HOST, formed};
 use crate::support::cluster::HEARTBEAT;

@@ -1,6 +1,7 @@
 //! What a leader still proposes while too few servers hold copies.
 
-use coracle::message::Want;
+use coracle::internal::NodeInternals;
+use coracle::internal::message::Want;
 use coracle::{Change, NodeId, ProposeError, SessionId};
 
 use super::notes::{NOTE, Note};

@@ -1,6 +1,7 @@
 //! A leader takes long commands only once all members apply them.
 
-use coracle::{LongLimits, LongReadiness, NodeId};
+use coracle::internal::{LongReadiness, NodeInternals};
+use coracle::{LongLimits, NodeId};
 
 use super::notes::NOTE;
 use super::setup::{

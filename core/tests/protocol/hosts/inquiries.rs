@@ -1,7 +1,6 @@
 //! When a leader stops waiting for a member to confirm a level.
 
-use coracle::message::Refusal;
-use coracle::{NodeId, SessionId};
+use coracle::{NodeId, Refusal, SessionId};
 
 use super::notes::{NOTE, Note};
 use super::setup::{Cluster, Drive, HOST, Program, Said, TIMEOUT, command, formed, with_level};

@@ -1,7 +1,7 @@
 //! What a node does with a state machine that cannot hold or apply everything.
 
-use coracle::message::Refusal;
-use coracle::{NodeError, ProposeError, ReadError, SmallMembers, Violation};
+use coracle::internal::NodeInternals;
+use coracle::{NodeError, ProposeError, ReadError, Refusal, SmallMembers, Violation};
 
 use super::notes::{NOTE, Note};
 use super::setup::{Drive, HOST, Said, command, formed, member, with_level};

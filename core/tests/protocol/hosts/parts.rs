@@ -1,9 +1,8 @@
 //! How a leader appends a long command, and what it tells a driver about it.
 
-use coracle::message::{Refusal, Want};
-use coracle::{
-    Change, ClusterId, Epoch, LONG_LEVEL, LongReadiness, NodeId, RoleName, SessionId, StateMachine,
-};
+use coracle::internal::message::Want;
+use coracle::internal::{LONG_LEVEL, LongReadiness, NodeInternals};
+use coracle::{Change, ClusterId, Epoch, NodeId, Refusal, RoleName, SessionId, StateMachine};
 
 use super::notes::{NOTE, Note};
 use super::setup::{BOARD, Cluster, Drive, HOST, LIMITS, Program, Said, command, formed, ready};

@@ -1,5 +1,6 @@
 //! A copy of a member that lacks entries which the member has acknowledged.
 
+use coracle::internal::NodeInternals;
 use coracle::{NodeError, NodeId, Violation};
 
 use super::notes::NOTE;

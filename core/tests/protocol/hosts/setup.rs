@@ -1,10 +1,11 @@
 //! Clusters whose first member leads, and their clients.
 
-use coracle::message::{Answer, Refusal, Request, Want};
-use coracle::wire::ClientRoute;
+use coracle::internal::message::{Answer, Request, Want};
+use coracle::internal::wire::ClientRoute;
+use coracle::internal::{LongReadiness, NodeInternals};
 use coracle::{
-    Array, Checksum, ClientId, ClientRequest, EntryId, Lease, LongLimits, LongReadiness, Node,
-    NodeId, Raft, SessionId, Ticks,
+    Array, Checksum, ClientId, ClientRequest, EntryId, Lease, LongLimits, Node, NodeId, Raft,
+    Refusal, SessionId, Ticks,
 };
 
 use super::fragile::Fragile;

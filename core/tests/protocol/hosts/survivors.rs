@@ -1,6 +1,7 @@
 //! A survivor founds a cluster only if it can apply its whole log.
 
-use coracle::{Entry, EntryId, EntryKind, FoundAloneError, LONG_LEVEL};
+use coracle::internal::{LONG_LEVEL, NodeInternals};
+use coracle::{Entry, EntryId, EntryKind, FoundAloneError};
 
 use super::notes::{NOTE, Note, Notes};
 use super::setup::{BOARD, Drive, HOST, LIMITS, Member, command, formed, ready, with_level};

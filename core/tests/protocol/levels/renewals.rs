@@ -1,7 +1,7 @@
 //! Keep-alives, which the leader handles without a log entry.
 
-use coracle::message::{Answer, Message, Request, Want};
-use coracle::wire::{self, ClientRoute, Header, Route};
+use coracle::internal::message::{Answer, Message, Request, Want};
+use coracle::internal::wire::{self, ClientRoute, Header, Route};
 use coracle::{Checksum, ClientId, ClusterId, Epoch, Index};
 
 use super::lamps::{Command, Query};

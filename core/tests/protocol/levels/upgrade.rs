@@ -1,9 +1,10 @@
 //! Introducing new commands into a running cluster.
 
-use coracle::message::{Answer, Message, Refusal, Want};
+use coracle::internal::message::{Answer, Message, Want};
+use coracle::internal::wire;
 use coracle::{
-    Checksum, EntryKind, Event, Index, NodeError, ProposeError, SessionId, Ticks, Timing,
-    Violation, wire,
+    Checksum, EntryKind, Event, Index, NodeError, ProposeError, Refusal, SessionId, Ticks, Timing,
+    Violation,
 };
 
 use super::lamps::Command;

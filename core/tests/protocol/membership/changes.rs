@@ -1,7 +1,8 @@
 //! How a node handles a membership change: its own role, and what it knows about the others.
 
-use coracle::message::Message;
-use coracle::wire::{self, Route};
+use coracle::internal::RaftInternals;
+use coracle::internal::message::Message;
+use coracle::internal::wire::{self, Route};
 use coracle::{
     Address, Change, ChangeError, Checksum, EntryKind, Incarnation, Index, Member, MemberId,
     NodeId, Part, ProposeError, RoleName, Ticks,

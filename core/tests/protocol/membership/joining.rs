@@ -1,9 +1,10 @@
 //! Unknown nodes, and members that join and leave.
 
-use coracle::message::{HELLO_PADDING, Hello, HelloReply, Message, Standing};
+use coracle::internal::Nonce;
+use coracle::internal::message::{HELLO_PADDING, Hello, HelloReply, Message, Standing};
 use coracle::{
-    Address, Change, EntryKind, Epoch, Incarnation, Index, Member, MemberId, Nonce, RoleName,
-    Sizes, TransferError,
+    Address, Change, EntryKind, Epoch, Incarnation, Index, Member, MemberId, RoleName, Sizes,
+    TransferError,
 };
 
 use crate::support::harness::behind::{answer, behind, chunks};

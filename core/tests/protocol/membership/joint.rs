@@ -1,6 +1,7 @@
 //! A leader in the middle of a membership change.
 
-use coracle::wire::Route;
+use coracle::internal::RaftInternals;
+use coracle::internal::wire::Route;
 use coracle::{Address, Change, Index, Part, Sizes};
 
 use crate::epochs::inquiries::volatile;

@@ -1,7 +1,10 @@
 //! The calls with which a host or an operator steers a node.
 
-use coracle::message::{Admin, AdminAnswer, Answer, Request, Want};
-use coracle::{Change, ChangeError, NodeId, RoleName, Ticks, TransferError, Version};
+use coracle::internal::NodeInternals;
+use coracle::internal::message::{Answer, Request, Want};
+use coracle::{
+    Admin, AdminAnswer, Change, ChangeError, NodeId, RoleName, Ticks, TransferError, Version,
+};
 
 use crate::support::cluster::{Cluster, HEARTBEAT};
 

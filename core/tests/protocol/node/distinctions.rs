@@ -1,6 +1,7 @@
 //! Details of a node's state that random histories rarely reach, and that its fingerprint covers.
 
-use coracle::message::{Message, VoteReply};
+use coracle::internal::RaftInternals;
+use coracle::internal::message::{Message, VoteReply};
 use coracle::{Options, Term};
 
 use crate::support::harness::{

@@ -1,5 +1,6 @@
 //! Invalid entries, which a broken or hostile leader may send.
 
+use coracle::internal::NodeInternals;
 use coracle::{
     Array, Checksum, ClusterId, Event, Node, NodeId, Options, Output, Raft, RoleName, Ticks,
     Timing, Volatile,

@@ -1,5 +1,6 @@
 //! A node with a broken invariant reports it once, and then takes no further part.
 
+use coracle::internal::RaftInternals;
 use coracle::{
     ChangeError, Configuration, Dropped, FoundAloneError, Head, Index, Output, ProposeError,
     ReadError, Ticks, TransferError, Violation,
@@ -46,12 +47,13 @@ fn a_node_that_has_failed_says_so_once_and_refuses_everything() {
         assert_eq!(raft.next_timeout(), None);
         raft.tick(Ticks(1000));
         let message = vote(2, at(1, 1));
-        let header = coracle::wire::Header {
+        let header = coracle::internal::wire::Header {
             number: 99,
-            route: coracle::wire::Route::Full(bench.introduction(ONE)),
+            route: coracle::internal::wire::Route::Full(bench.introduction(ONE)),
         };
         let length =
-            coracle::wire::encode(&header, &message, &coracle::Checksum, &mut buffer).unwrap();
+            coracle::internal::wire::encode(&header, &message, &coracle::Checksum, &mut buffer)
+                .unwrap();
         assert_eq!(bench.raft.step(&buffer[..length]), Err(Dropped::Failed));
         if !is_told {
             assert!(matches!(bench.raft.poll(), Some(Output::Failed(Violation::Install))));

@@ -4,8 +4,9 @@
 use std::collections::HashMap;
 use std::fmt::Debug;
 
-use coracle::message::{Hello, HelloReply, Message, ReadRequest, Standing};
-use coracle::{Address, Change, Checksum, Epoch, MemberId, Memory, Nonce, Term, Ticks, wire};
+use coracle::internal::message::{Hello, HelloReply, Message, ReadRequest, Standing};
+use coracle::internal::{NodeInternals, Nonce, RaftInternals, wire};
+use coracle::{Address, Change, Checksum, Epoch, MemberId, Memory, Term, Ticks};
 
 use crate::support::harness::behind::behind;
 use crate::support::harness::{

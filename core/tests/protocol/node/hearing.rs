@@ -1,7 +1,8 @@
 //! How a node handles single messages: their sender, their plausibility, and its reply.
 
-use coracle::message::{Append, AppendOutcome, ChunkOutcome, Message, Want};
-use coracle::wire::{self, ClientRoute, Header, Introduction, Route};
+use coracle::internal::RaftInternals;
+use coracle::internal::message::{Append, AppendOutcome, ChunkOutcome, Message, Want};
+use coracle::internal::wire::{self, ClientRoute, Header, Introduction, Route};
 use coracle::{Checksum, ClientId, EntryId, Index, Lease, Options, RoleName, Term, Ticks, Timing};
 
 use crate::support::harness::{
@@ -16,9 +17,10 @@ fn a_driver_learns_from_a_datagram_which_member_has_sent_it() {
     let sender = |route| {
         let (header, mut buffer) = (Header { number: 1, route }, [0; DATAGRAM]);
         let message = match route {
-            Route::Client(_) => {
-                Message::Request(coracle::message::Request { want: Want::Status, padding: &[] })
-            }
+            Route::Client(_) => Message::Request(coracle::internal::message::Request {
+                want: Want::Status,
+                padding: &[],
+            }),
             Route::Full(_) | Route::Tagged(_) => vote(2, at(1, 1)),
         };
         let length = wire::encode(&header, &message, &Checksum, &mut buffer).unwrap();

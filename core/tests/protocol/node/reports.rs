@@ -1,11 +1,11 @@
 //! What a node reports about itself, and what its host adds to that.
 
-use coracle::internal::{Outsiders, RefusedCertificates};
-use coracle::message::{Answer, Request, Want};
-use coracle::wire::{self};
+use coracle::internal::message::{Answer, Request, Want};
+use coracle::internal::wire::{self};
+use coracle::internal::{NodeInternals, StatusInternals};
 use coracle::{
-    Event, Gauge, NodeId, ProposalFate, RoleName, SmallMembers, SpareKeys, StaleCredentials,
-    Status, Storage, TableLimits, Ticks, Volatile,
+    Event, Gauge, NodeId, Outsiders, ProposalFate, RefusedCertificates, RoleName, SmallMembers,
+    SpareKeys, StaleCredentials, Status, Storage, TableLimits, Ticks, Volatile,
 };
 
 use crate::support::cluster::{Cluster, HEARTBEAT};

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::mem::MaybeUninit;
 
+use coracle::internal::RaftInternals;
 use coracle::{
     Address, Array, BadSnapshot, Checksum, ClusterId, EntryId, Epoch, Full, HardState, Incarnation,
     Index, LogSize, MAX_MEMBERS, Member, MemberId, Node, NodeId, Options, Raft, RandomFn, Saved,

@@ -2,10 +2,9 @@
 
 use std::error::Error;
 
-use coracle::wire::DecodeError;
 use coracle::{
-    Condition, Dropped, Epoch, FoundAloneError, Full, LogError, NodeError, NodeId, Part,
-    ProposeError, RetireError, RoleName, SetupError, StartError,
+    Condition, DecodeError, Dropped, Epoch, FoundAloneError, Full, LogError, NodeError, NodeId,
+    Part, ProposeError, RetireError, RoleName, SetupError, StartError,
 };
 
 #[test]

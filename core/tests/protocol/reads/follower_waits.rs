@@ -1,5 +1,7 @@
 //! What a follower waits for from its leader: read indices, and news of commits.
 
+use coracle::internal::NodeInternals;
+
 use crate::support::harness::{Bench, ONE, THREE, at, heartbeat};
 
 #[test]

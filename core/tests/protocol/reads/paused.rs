@@ -1,6 +1,7 @@
 //! Reads on a node that has paused applying.
 
-use coracle::message::{Answer, Want};
+use coracle::internal::NodeInternals;
+use coracle::internal::message::{Answer, Want};
 
 use crate::support::cluster::{Cluster, HEARTBEAT};
 

@@ -1,7 +1,7 @@
 //! The promises that a lease rests on. Their bytes are written here as `core/WIRE.md` says.
 
-use coracle::message::Message;
-use coracle::wire::{self, Header, Introduction, Route};
+use coracle::internal::message::Message;
+use coracle::internal::wire::{self, Header, Introduction, Route};
 use coracle::{
     Checksum, EntryId, Lease, NodeId, Options, RoleName, Seal, Ticks, Timing, Witness, WitnessEvent,
 };

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use coracle::internal::RaftInternals;
 use coracle::{Index, NodeId, Options, Part, Ticks, Timing};
 
 use crate::support::harness::{

@@ -1,7 +1,8 @@
 //! Paths that silently drop large datagrams.
 
-use coracle::message::{Message, VoteReply};
-use coracle::wire::{self, Header, Introduction, Route};
+use coracle::internal::RaftInternals;
+use coracle::internal::message::{Message, VoteReply};
+use coracle::internal::wire::{self, Header, Introduction, Route};
 use coracle::{
     Array, Checksum, EntryId, HardState, Index, LogSize, Member, Members, NodeId, Options, Output,
     Raft, RoleName, Saved, Sizes, Summary, Term, Ticks,

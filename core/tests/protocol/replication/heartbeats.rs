@@ -1,7 +1,8 @@
 //! What a leader checks on each heartbeat: whether a follower may have restarted, and its storage.
 
 use coracle::Ticks;
-use coracle::wire::Route;
+use coracle::internal::RaftInternals;
+use coracle::internal::wire::Route;
 
 use crate::support::harness::{Bench, ELECTION_MAX, HEARTBEAT, ONE, Sent, THREE, heartbeat};
 

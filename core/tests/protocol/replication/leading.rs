@@ -1,7 +1,8 @@
 //! What a leader knows and reports about its followers.
 
-use coracle::message::Message;
-use coracle::wire::{self, Route};
+use coracle::internal::RaftInternals;
+use coracle::internal::message::Message;
+use coracle::internal::wire::{self, Route};
 use coracle::{
     Address, Change, ChangeError, Checksum, EntryId, EntryKind, FoundAloneError, Index, Member,
     NodeId, ProposeError, Sizes, Ticks,

@@ -1,6 +1,7 @@
 //! Paths that silently drop large datagrams, as tunnels do.
 
-use coracle::{NarrowPath, NodeId};
+use coracle::NodeId;
+use coracle::internal::{NarrowPath, RaftInternals};
 
 use crate::support::trio::Trio;
 

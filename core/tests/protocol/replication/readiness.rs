@@ -1,7 +1,8 @@
 //! When a follower reports that it is catching up, and when its lag is the usual one under load.
 
-use coracle::message::{HELLO_PADDING, Hello, Message};
-use coracle::{Address, Condition, Index, Member, Nonce, Part};
+use coracle::internal::Nonce;
+use coracle::internal::message::{HELLO_PADDING, Hello, Message};
+use coracle::{Address, Condition, Index, Member, Part};
 
 use crate::epochs::inquiries::{naming, volatile};
 use crate::support::harness::{

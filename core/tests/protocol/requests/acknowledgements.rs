@@ -21,7 +21,7 @@ fn a_command_is_acknowledged_only_when_its_copies_exist() {
         cluster.pass(ELECTION_MIN.plus(HEARTBEAT));
         assert_eq!(cluster.told(), Some(Told::Unknown));
         assert_eq!(cluster.commands(1, session, 1, 5), Some(Told::Unknown), "nor from its session");
-        cluster.ask(leader, 2, coracle::message::Want::Query { query: &[0] });
+        cluster.ask(leader, 2, coracle::internal::message::Want::Query { query: &[0] });
         assert!(matches!(cluster.told(), Some(Told::Answered(..))), "reads go on");
 
         cluster.is_down[other] = false;

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use coracle::message::{Answer, Message, Reply};
-use coracle::wire::{self, ClientRoute, Header, Route};
+use coracle::internal::message::{Answer, Message, Reply};
+use coracle::internal::wire::{self, ClientRoute, Header, Route};
 use coracle::{
     Array, Caller, Checksum, ClientId, ClusterId, Destination, Epoch, Event, MachineEvent, Node,
     NodeId, Options, Raft, RoleName, Ticks, Timing, Volatile,

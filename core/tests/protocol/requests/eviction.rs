@@ -1,6 +1,7 @@
 //! The sessions of members do not displace those of other clients, in a table of four.
 
-use coracle::message::{Answer, Want};
+use coracle::internal::NodeInternals;
+use coracle::internal::message::{Answer, Want};
 use coracle::{ClientId, SessionId};
 
 use crate::support::cluster::{Cluster, HEARTBEAT};

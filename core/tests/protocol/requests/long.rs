@@ -1,10 +1,11 @@
 //! Commands that exceed one entry, and the responses that sessions retain.
 
-use coracle::message::{Answer, Refusal, Request, Want};
-use coracle::wire::ClientRoute;
+use coracle::internal::message::{Answer, Request, Want};
+use coracle::internal::wire::ClientRoute;
+use coracle::internal::{LONG_LEVEL, LongReadiness, NodeInternals};
 use coracle::{
-    BadSnapshot, ClientId, ClientRequest, ClusterId, Full, LONG_LEVEL, LongLimits, LongReadiness,
-    SessionId, Sink, Source, StateMachine,
+    BadSnapshot, ClientId, ClientRequest, ClusterId, Full, LongLimits, Refusal, SessionId, Sink,
+    Source, StateMachine,
 };
 
 use crate::support::cluster::{ClusterOf, FirstState, HEARTBEAT, LATENCY};

@@ -1,10 +1,11 @@
 //! When a leader starts a long command, and how much of its log the parts may take.
 
-use coracle::message::{Request, Want};
-use coracle::wire::ClientRoute;
+use coracle::internal::message::{Request, Want};
+use coracle::internal::wire::ClientRoute;
+use coracle::internal::{LongReadiness, NodeInternals};
 use coracle::{
-    Array, BadSnapshot, Checksum, ClientId, ClientRequest, Full, LongLimits, LongReadiness, Node,
-    Raft, SessionId, Sink, Source, StateMachine, Ticks, Volatile,
+    Array, BadSnapshot, Checksum, ClientId, ClientRequest, Full, LongLimits, Node, Raft, SessionId,
+    Sink, Source, StateMachine, Ticks, Volatile,
 };
 
 use crate::support::board::Board;

@@ -1,10 +1,11 @@
 //! Replies to clients' requests.
 
-use coracle::message::{Answer, Refusal, Reply, Request, Want};
-use coracle::wire::ClientRoute;
+use coracle::internal::message::{Answer, Reply, Request, Want};
+use coracle::internal::wire::ClientRoute;
+use coracle::internal::{NodeInternals, StatusInternals};
 use coracle::{
     BadSnapshot, ClientId, ClientRequest, ClusterId, Dropped, Epoch, Full, NodeId, PeerStatus,
-    Sink, Source, StateMachine, Status,
+    Refusal, Sink, Source, StateMachine, Status,
 };
 
 use crate::support::client::decode_reply;

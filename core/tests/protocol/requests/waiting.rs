@@ -1,8 +1,9 @@
 //! Replies to clients that wait through a leader change, and to late or repeated admin requests.
 
-use coracle::message::{Admin, AdminAnswer, Answer, Request, Want};
+use coracle::internal::message::{Answer, Request, Want};
 use coracle::{
-    Address, Change, Epoch, FoundAloneError, Index, LogSize, Sizes, Term, TransferError,
+    Address, Admin, AdminAnswer, Change, Epoch, FoundAloneError, Index, LogSize, Sizes, Term,
+    TransferError,
 };
 
 use crate::support::cluster::{Cluster, HEARTBEAT, LATENCY};

@@ -1,9 +1,10 @@
 //! When a leader compacts its log, and what happens to followers that lack the dropped entries.
 
-use coracle::message::Message;
+use coracle::internal::message::Message;
+use coracle::internal::{RaftInternals, wire};
 use coracle::{
     Address, Change, Checksum, Full, Index, LogSize, Member, NodeId, Options, Output, Sizes,
-    Summary, Ticks, wire,
+    Summary, Ticks,
 };
 
 use crate::support::harness::behind::{

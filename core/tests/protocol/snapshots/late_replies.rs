@@ -1,5 +1,7 @@
 //! Replies to snapshot chunks that arrive late, twice or out of order.
 
+use coracle::internal::RaftInternals;
+
 use crate::support::harness::behind::{answer, behind, chunks, newest, numbers};
 use crate::support::harness::{Bench, Large, THREE, at, matched, mismatch};
 

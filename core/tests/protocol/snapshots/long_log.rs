@@ -1,6 +1,7 @@
 //! What a leader keeps in memory if its storage keeps a long log but reads no entries back, and when it
 //! takes a snapshot.
 
+use coracle::internal::{NodeInternals, RaftInternals};
 use coracle::{ProposeError, Sizes, Ticks};
 
 use crate::support::harness::{

@@ -1,6 +1,7 @@
 //! How long a follower needs the pieces of a snapshot that it has staged.
 
-use coracle::message::{Chunk, Message};
+use coracle::internal::RaftInternals;
+use coracle::internal::message::{Chunk, Message};
 use coracle::{SnapshotName, Term};
 
 use crate::support::harness::{Bench, ONE, THREE, append, at, heartbeat};

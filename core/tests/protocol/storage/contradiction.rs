@@ -1,6 +1,7 @@
 //! A leader that lacks committed entries, and a second leader of one term.
 
-use coracle::message::{Message, ReadReply};
+use coracle::internal::RaftInternals;
+use coracle::internal::message::{Message, ReadReply};
 use coracle::{Condition, Index, ReadError, Term};
 
 use crate::support::harness::{Bench, ELECTION_MAX, Forged, ONE, THREE, append, at, heartbeat};

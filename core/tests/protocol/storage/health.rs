@@ -1,5 +1,6 @@
 //! When a leader with unhealthy storage transfers leadership.
 
+use coracle::internal::RaftInternals;
 use coracle::{Address, Change, Index, ProposeError};
 
 use crate::support::harness::cluster::Cluster;

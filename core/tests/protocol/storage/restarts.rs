@@ -1,6 +1,7 @@
 //! What a restarted node still owes to others, and what it may conclude from its own log.
 
-use coracle::message::{Append, Message};
+use coracle::internal::RaftInternals;
+use coracle::internal::message::{Append, Message};
 use coracle::{FoundAloneError, Index, LogSize, RoleName, Sizes, Term, Ticks};
 
 use crate::support::harness::{

@@ -1,5 +1,6 @@
 //! How a leader's timeouts allow for slow disks.
 
+use coracle::internal::RaftInternals;
 use coracle::{Index, NodeId, RoleName, Sizes, Ticks};
 
 use crate::support::harness::{

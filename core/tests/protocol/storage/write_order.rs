@@ -1,6 +1,7 @@
 //! What a host that batches datagrams can know about the next write.
 
 use coracle::Output;
+use coracle::internal::RaftInternals;
 
 use crate::support::harness::{Bench, DATAGRAM};
 

@@ -1,7 +1,8 @@
 //! A complete node, node 2, that leads two scripted peers.
 
-use coracle::message::{Answer, Message, Request, Want};
-use coracle::wire::{self, ClientRoute, Header, Route};
+use coracle::internal::NodeInternals;
+use coracle::internal::message::{Answer, Message, Request, Want};
+use coracle::internal::wire::{self, ClientRoute, Header, Route};
 use coracle::{
     BadSnapshot, Checksum, ClientId, ClientRequest, Contents, Destination, EntryId, Era, Event,
     Full, Index, Member, Node, NodeId, Options, Persisted, Place, Platform, ProposeError, Receipt,

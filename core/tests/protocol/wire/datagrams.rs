@@ -4,13 +4,15 @@
 
 use std::fmt::Debug;
 
-use coracle::message::{AdminAnswer, Answer, Append, AppendOutcome, Chunk, ChunkOutcome, Message};
-use coracle::wire::{
-    self, ClientRoute, DecodeError, FULL_HEADER_BYTES, HEADER_BYTES, Header, Introduction, Route,
+use coracle::internal::StatusInternals;
+use coracle::internal::message::{Answer, Append, AppendOutcome, Chunk, ChunkOutcome, Message};
+use coracle::internal::wire::{
+    self, ClientRoute, FULL_HEADER_BYTES, HEADER_BYTES, Header, Introduction, Route,
 };
 use coracle::{
-    Address, Array, Checksum, ClientId, ClusterId, EntryId, Epoch, Incarnation, Index, LogSize,
-    MemberId, Members, NodeId, Options, PeerPage, Raft, Seal, SnapshotName, Status, Ticks, Timing,
+    Address, AdminAnswer, Array, Checksum, ClientId, ClusterId, DecodeError, EntryId, Epoch,
+    Incarnation, Index, LogSize, MemberId, Members, NodeId, Options, PeerPage, Raft, Seal,
+    SnapshotName, Status, Ticks, Timing,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -498,7 +500,7 @@ fn the_bodies_are_postcard() {
                 assert_eq!(whole::<VoteRequest>(body), VoteRequest { term, last, is_handover });
             }
             Message::PreVoteReply(reply) | Message::VoteReply(reply) => {
-                let coracle::message::VoteReply { term, asked, granted } = reply;
+                let coracle::internal::message::VoteReply { term, asked, granted } = reply;
                 let expected = VoteReply { term: term.0, asked: asked.0, granted };
                 assert_eq!(whole::<VoteReply>(body), expected);
             }

@@ -1,8 +1,9 @@
 //! Checks the snapshot format in `WIRE.md`: the types below derive it, and decode a node's
 //! snapshot.
 
-use coracle::message::{Message, Request, Want};
-use coracle::wire::{self, ClientRoute, Header, Route};
+use coracle::internal::NodeInternals;
+use coracle::internal::message::{Message, Request, Want};
+use coracle::internal::wire::{self, ClientRoute, Header, Route};
 use coracle::{
     Array, Checksum, ClientId, ClusterId, Destination, Event, Head, Members, Node, NodeId, Options,
     Raft, SessionId, Ticks, Timing, Volatile,

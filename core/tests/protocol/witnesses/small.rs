@@ -1,10 +1,11 @@
 //! A small witness, node 3, among scripted servers.
 
-use coracle::message::{Answer, HELLO_PADDING, Hello, Message, Reply, Request, Want};
-use coracle::wire::{self, ClientRoute, Header, Introduction, Route};
+use coracle::internal::message::{Answer, HELLO_PADDING, Hello, Message, Reply, Request, Want};
+use coracle::internal::wire::{self, ClientRoute, Header, Introduction, Route};
+use coracle::internal::{Nonce, StatusInternals};
 use coracle::{
-    Checksum, ClientId, ClusterId, Dropped, Epoch, Incarnation, MemberId, NodeId, Nonce, Seal,
-    Status, Ticks, Version, WitnessEvent,
+    Checksum, ClientId, ClusterId, Dropped, Epoch, Incarnation, MemberId, NodeId, Seal, Status,
+    Ticks, Version, WitnessEvent,
 };
 
 use crate::support::harness::cluster::{Third, third};

@@ -6,7 +6,7 @@ use std::io::{Error, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use super::{Directory, sync_above};
-use crate::Label;
+use crate::label::Label;
 
 const DATA: &str = "/var/lib/coracle/4";
 

@@ -1,7 +1,8 @@
 //! What a witness keeps, when the power goes at any step and when a block goes bad.
 
 use coracle::{EntryId, Epoch, HardState, Incarnation, Index, MemberId, NodeId, Term, Write};
-use coracle_disk::{Ballot, Ballots, Batch, DiskError, Files, Medium, Recovered, WitnessDisk};
+use coracle_disk::internal::{Ballot, Ballots, Batch, Medium, WitnessDisk};
+use coracle_disk::{DiskError, Files, Recovered};
 use rand_core::SeedableRng;
 
 use crate::fake::Fake;

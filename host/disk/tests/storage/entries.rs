@@ -2,7 +2,8 @@
 
 use coracle::{EntryId, Index, Sink, Storage, StoredEntries, Term, Write};
 use coracle_devices::files::below;
-use coracle_disk::{Disk, Files, Options, Recovered, Stepper};
+use coracle_disk::internal::{DiskInternals, Stepper};
+use coracle_disk::{Disk, Files, Options, Recovered};
 use rand_core::SeedableRng;
 
 use crate::rig::{Rig, contents, hard, receipt};

@@ -5,7 +5,8 @@ use std::thread;
 use std::time::Duration;
 
 use coracle::{EntryId, HardState, MemberId, Receipt, Storage, Term, Write};
-use coracle_disk::{Disk, DiskError, Medium};
+use coracle_disk::internal::Medium;
+use coracle_disk::{Disk, DiskError};
 
 use crate::fake::Fake;
 use crate::script::{IDENTITY, OPTIONS, Player, open, script};

@@ -1,7 +1,8 @@
 //! When the log on disk may outgrow the one in memory, and when a snapshot is due (thesis 5.1.2).
 
 use coracle::Storage;
-use coracle_disk::{Disk, Files, Load, Recovered};
+use coracle_disk::internal::{DiskInternals, Load};
+use coracle_disk::{Disk, Files, Recovered};
 
 use crate::rig::Rig;
 use crate::script::{IDENTITY, OPTIONS};

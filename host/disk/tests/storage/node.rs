@@ -8,7 +8,8 @@ use coracle::{
     Array, BadSnapshot, Checksum, ClusterId, Event, Full, Node, NodeId, Options, Platform,
     ProposeError, Raft, RoleName, Sink, Source, StateMachine, Ticks, Timing,
 };
-use coracle_disk::{Directory, Disk, Identity, News, ReadOnly, Recovered};
+use coracle_disk::internal::ReadOnly;
+use coracle_disk::{Directory, Disk, Identity, News, Recovered};
 use rand_core::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 

@@ -4,7 +4,8 @@ use coracle::{
     Array, Checksum, EntryId, HardState, Incarnation, Index, Output, Raft, Receipt, SaveOutcome,
     Staging, Storage, Term, Ticks, Timing, Write,
 };
-use coracle_disk::{Disk, DiskError, News, Options, Stepper};
+use coracle_disk::internal::{DiskInternals, Stepper};
+use coracle_disk::{Disk, DiskError, News, Options};
 use rand_core::SeedableRng;
 
 use crate::script::{Chance, IDENTITY, SnapshotState, with_snapshot};

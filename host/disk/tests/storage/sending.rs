@@ -1,6 +1,7 @@
 //! Snapshots between nodes: damaged bytes are never handed out, and an abandoned transfer is freed.
 
 use coracle::{Place, Storage};
+use coracle_disk::internal::DiskInternals;
 use coracle_disk::{Disk, Files};
 
 use crate::script::{IDENTITY, OPTIONS, SnapshotState, with_snapshot};

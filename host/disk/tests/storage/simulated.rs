@@ -1,13 +1,13 @@
 //! What simulated nodes write, written here too: a start finds what the simulator's own disk has.
 
-use std::fmt;
 use std::num::NonZero;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
+use std::{fmt, thread};
 
 use coracle::{HardState, Index, Members, Sink};
-use coracle_disk::{Batch, DiskError, File, Files, Medium, Options, Recovered};
+use coracle_disk::internal::{Batch, Medium};
+use coracle_disk::{DiskError, File, Files, Options, Recovered};
 use coracle_sim::dimensions::{Choice, Dimension};
 use coracle_sim::disk::{Durable, Snapshot, Witness};
 use coracle_sim::plan::Plan;

@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::sync::mpsc::{Receiver, channel};
 
 use coracle::{BadSnapshot, Place, Source, Staging, Storage};
+use coracle_disk::internal::DiskInternals;
 use coracle_disk::{Disk, DiskError, Files};
 use rand_core::SeedableRng;
 

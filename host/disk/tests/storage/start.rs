@@ -8,7 +8,8 @@ use coracle::{
     Array, BadSnapshot, Checksum, ClusterId, Full, Node, NodeId, Options, Platform, ProposeError,
     RoleName, Sink, Source, StateMachine, Ticks, Timing,
 };
-use coracle_disk::{Directory, Disk, DiskError, Files, RaftError, ReadOnly, Recovered, StartError};
+use coracle_disk::internal::{DiskInternals, ReadOnly};
+use coracle_disk::{Directory, Disk, DiskError, Files, RaftError, Recovered, StartError};
 use rand_core::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 

@@ -4,7 +4,8 @@ use coracle::{
     Array, Checksum, EntryId, Epoch, HardState, Index, NodeId, Options, Output, Place, Raft,
     Receipt, SaveOutcome, Storage, Term, Ticks, Timing, Write,
 };
-use coracle_disk::{Ballot, Disk, News, WitnessDisk};
+use coracle_disk::internal::{Ballot, DiskInternals, WitnessDisk};
+use coracle_disk::{Disk, News};
 use rand_core::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use coracle::{EntryId, Index, Term, Write};
-use coracle_disk::{Ballot, Ballots, Stepper, WitnessDisk};
+use coracle_disk::internal::{Ballot, Ballots, Stepper, WitnessDisk};
 
 use crate::fake::Fake;
 use crate::rig::{hard, receipt};

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use coracle::Epoch;
-use coracle_server::limits::SHORT_BYTES;
-use coracle_server::{Failure, system_clock};
+use coracle_server::Failure;
+use coracle_server::internal::limits::SHORT_BYTES;
+use coracle_server::internal::system_clock;
 use coracle_store::internal::{
     CommandError, Committed, LocalMember, Reader, Renewal, Request, Transport, complete,
 };

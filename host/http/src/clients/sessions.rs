@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use coracle_machines::store::{Command, LOCK_PREFIX};
 use coracle_server::Failure;
+use coracle_server::internal::SessionInternals;
 use coracle_store::internal::{CommandError, Committed, Request, Transport as _, complete};
 use coracle_store::{Client, StoreError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};

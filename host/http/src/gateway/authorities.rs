@@ -4,7 +4,7 @@ use std::io::{self, Error, ErrorKind};
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use coracle_server::CertificateFault;
+use coracle_server::internal::CertificateFault;
 use log::warn;
 use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
 use tokio_rustls::rustls::crypto::{

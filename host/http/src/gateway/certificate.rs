@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use coracle_server::Staleness;
+use coracle_server::internal::Staleness;
 use log::warn;
 use tokio::net::TcpStream;
 use tokio::time::sleep;

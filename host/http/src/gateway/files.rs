@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use coracle_server::{FileWatch, Staleness, unicode};
+use coracle_server::internal::{FileWatch, Staleness, unicode};
 use log::{info, warn};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;

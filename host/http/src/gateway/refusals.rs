@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use coracle_server::{CertificateFault, Staleness};
+use coracle_server::internal::{CertificateFault, Staleness};
 use log::warn;
 use tokio_rustls::rustls::pki_types::UnixTime;
 

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use coracle_machines::store::MAX_VALUE_BYTES;
-use coracle_server::{Keyring, Staleness};
+use coracle_server::Keyring;
+use coracle_server::internal::Staleness;
 
 /// The address, authentication and limits of a gateway.
 #[derive(Clone, Debug)]

@@ -8,6 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle::NodeId;
+use coracle_server::internal::HandleInternals;
 use serde::Serialize;
 
 use super::flights::{Flight, Flights};

@@ -9,6 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use coracle::{NodeId, Server, Status};
+use coracle_server::internal::SessionInternals;
 use log::debug;
 
 use crate::clients::Clients;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::{HeaderMap, Uri, header};
-use coracle_server::duration;
+use coracle_server::internal::duration;
 use coracle_store::{LeaseId, Life, Version};
 use percent_encoding::percent_decode_str;
 

@@ -3,10 +3,11 @@
 use std::hash::{DefaultHasher, Hasher};
 use std::net::SocketAddr;
 
-use coracle::message::{Admin, AdminAnswer, Answer, Message, Want};
-use coracle::wire::decode;
-pub use coracle_server::words::Kind;
-use coracle_server::{FastChecksum, words as common};
+use coracle::internal::message::{Answer, Message, Want};
+use coracle::internal::wire::decode;
+use coracle::{Admin, AdminAnswer};
+pub use coracle_server::internal::words::Kind;
+use coracle_server::internal::{FastChecksum, words as common};
 use serde::{Deserialize, Serialize};
 
 /// A datagram that a node has sent or received.
@@ -82,8 +83,8 @@ pub fn hash(datagram: &[u8]) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use coracle::message::{Append, TimeoutNow, VoteReply, VoteRequest};
-    use coracle::wire::{Header, Introduction, Route, encode};
+    use coracle::internal::message::{Append, TimeoutNow, VoteReply, VoteRequest};
+    use coracle::internal::wire::{Header, Introduction, Route, encode};
     use coracle::{ClusterId, EntryId, Epoch, Incarnation, Index, Term};
 
     use super::*;

@@ -1,9 +1,8 @@
 //! A node's Raft state, as the live page draws it.
 
-use coracle::internal::CommandContent;
+use coracle::internal::{CommandContent, RaftInternals};
 use coracle::{Entry, EntryKind, Index, StateMachine};
-use coracle_server::HostNode;
-use coracle_server::observing::{Describe, content};
+use coracle_server::internal::{Describe, HostNode, content};
 use serde::{Deserialize, Serialize};
 
 /// The state of figure 2 at one moment, with the end of the log.

@@ -1,17 +1,15 @@
 //! Captures a node's datagrams, and the changes of its state.
 
 use std::collections::VecDeque;
-use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use coracle::StateMachine;
-use coracle_server::observing::Describe;
-use coracle_server::{HostNode, Seen, Way};
+use coracle_server::internal::{Describe, HostNode, Seen, Way};
 use serde::{Deserialize, Serialize};
 
 use super::clock::now_us;

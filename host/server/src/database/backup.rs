@@ -71,7 +71,7 @@ pub fn write<D: Database>(
             Err(left) => format!("{why}; {} remains: {left}", partial.display()).into(),
         });
     }
-    Ok(coracle_disk::sync_directory(folder)?)
+    Ok(coracle_disk::internal::sync_directory(folder)?)
 }
 
 fn with_suffix(path: &Path, suffix: &str) -> PathBuf {

@@ -13,7 +13,7 @@ pub struct Batch<'a, D: Database> {
     run: &'a mut dyn FnMut(Apply<'_, D>) -> Result<Bookmark>,
 }
 
-type Apply<'a, D> =
+pub(crate) type Apply<'a, D> =
     &'a mut dyn FnMut(<D as Database>::Command) -> Result<<D as Database>::Response>;
 
 /// The member's record of a transaction. Store it in that transaction.
@@ -27,8 +27,10 @@ pub struct Bookmark {
 
 impl<'a, D: Database> Batch<'a, D> {
     /// Creates a batch whose commands `run` passes to the database's function.
-    #[doc(hidden)] // For `coracle-testing`.
-    pub fn new(must_sync: bool, run: &'a mut dyn FnMut(Apply<'_, D>) -> Result<Bookmark>) -> Self {
+    pub(crate) fn new(
+        must_sync: bool,
+        run: &'a mut dyn FnMut(Apply<'_, D>) -> Result<Bookmark>,
+    ) -> Self {
         Self { must_sync, run }
     }
 

@@ -62,8 +62,7 @@ impl<D: Database> Builder<D> {
 
     /// The underlying builder, for a simulator whose data directory is not real. The database is in
     /// `folder`.
-    #[doc(hidden)] // For `coracle-testing`.
-    pub fn into_server(mut self, folder: PathBuf) -> Server<Replica<Commands<D>>> {
+    pub(crate) fn into_server(mut self, folder: PathBuf) -> Server<Replica<Commands<D>>> {
         self.options.path = Some(folder);
         self.assemble().0
     }

@@ -8,8 +8,7 @@ use coracle::{Incarnation, Index, Source};
 use super::batch::Batch;
 use super::bookmarks::{Bookmarks, Mark, Responses};
 use super::{Commands, Database, rows};
-use crate::failure::Failure;
-use crate::failure::member_ended;
+use crate::failure::{Failure, member_ended};
 use crate::guards::fault::caught;
 use crate::service::Run;
 

@@ -1,10 +1,8 @@
 //! How a program uses its member of a database.
 
-use std::fmt;
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::thread;
+use std::{fmt, io, thread};
 
 use coracle::Status;
 

@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use coracle::internal::SnapshotKind;
 use coracle::{EntryId, Full, Incarnation, Index, Sink, Source, Ticks};
-use coracle_disk::{DATABASE, Later, Recovered};
+use coracle_disk::internal::DATABASE;
+use coracle_disk::{Later, Recovered};
 use log::{error, info};
 
 use super::checkpoints::{Checkpoints, Totals};
@@ -109,7 +110,7 @@ impl<D: Database> Keeper<D> {
     /// Makes the names of the folder and of its files durable, which a checkpoint relies on.
     pub fn sync_folder(&self) -> Result<(), String> {
         let folders = [self.path.as_path(), self.path.parent().unwrap_or(&self.path)];
-        let synced = folders.into_iter().try_for_each(coracle_disk::sync_directory);
+        let synced = folders.into_iter().try_for_each(coracle_disk::internal::sync_directory);
         synced.map_err(|why| self.about(&format!("cannot be synced: {why}")))
     }
 

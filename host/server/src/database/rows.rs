@@ -22,8 +22,7 @@ pub struct Import<'a> {
 
 impl<'a> Export<'a> {
     /// Creates an export that passes each encoded row to `write`.
-    #[doc(hidden)] // For `coracle-testing`.
-    pub fn new(write: &'a mut dyn FnMut(&[u8]) -> Result<()>) -> Self {
+    pub(crate) fn new(write: &'a mut dyn FnMut(&[u8]) -> Result<()>) -> Self {
         Self { write }
     }
 
@@ -39,8 +38,7 @@ impl<'a> Export<'a> {
 
 impl<'a> Import<'a> {
     /// Creates an import that gets each encoded row from `read`.
-    #[doc(hidden)] // For `coracle-testing`.
-    pub fn new(version: u32, read: &'a mut dyn FnMut() -> Result<Option<Vec<u8>>>) -> Self {
+    pub(crate) fn new(version: u32, read: &'a mut dyn FnMut() -> Result<Option<Vec<u8>>>) -> Self {
         Self { version, read }
     }
 
@@ -65,8 +63,7 @@ impl<'a> Import<'a> {
     ///
     /// # Errors
     /// As [`read`](Self::read).
-    #[doc(hidden)] // For `coracle-testing`.
-    pub fn read_encoded(&mut self) -> Result<Option<Vec<u8>>> {
+    pub(crate) fn read_encoded(&mut self) -> Result<Option<Vec<u8>>> {
         (self.read)()
     }
 }

@@ -18,7 +18,7 @@ pub fn claim<D: Database>(folder: &Path) -> Result<(), String> {
     }
     let written = File::create(folder.join(format!("{PREFIX}{}", D::VERSION)))
         .and_then(|file| file.sync_all())
-        .and_then(|()| coracle_disk::sync_directory(folder));
+        .and_then(|()| coracle_disk::internal::sync_directory(folder));
     written.map_err(|why| format!("cannot be written: {why}"))
 }
 

@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use coracle::message::Message;
-use coracle::wire::{Header, decode};
+use coracle::internal::message::Message;
+use coracle::internal::wire::{Header, decode};
 
 use crate::datagram::filter::Way;
 use crate::datagram::seal::FastChecksum;

@@ -68,7 +68,6 @@ impl Traffic {
     }
 
     /// The address of the loop's socket, if that is no longer the one that it started with.
-    #[doc(hidden)] // For the program's HTTP gateway.
     pub fn rebound(&self) -> Option<SocketAddr> {
         *self.shared.rebound.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -8,8 +8,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use coracle::ClusterId;
-use coracle::message::{Message, Want};
-use coracle::wire::{self, ClientRoute, Header, Route};
+use coracle::internal::message::{Message, Want};
+use coracle::internal::wire::{self, ClientRoute, Header, Route};
 
 use crate::datagram::seal::FastChecksum;
 use crate::guards::hash::hash_bytes;

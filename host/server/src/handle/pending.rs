@@ -7,8 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::thread::{self, ThreadId};
 
-use crate::failure::Failure;
-use crate::failure::{Why, member_ended};
+use crate::failure::{Failure, Why, member_ended};
 
 /// An operation in progress. It continues whether or not a thread waits for it.
 ///

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use coracle::{Epoch, Outcome};
 
-use crate::failure::Failure;
-use crate::failure::member_ended;
+use crate::failure::{Failure, member_ended};
 use crate::handle::pending::Promise;
 use crate::handle::submission::Submission;
 use crate::handle::view::View;

@@ -4,8 +4,9 @@ use coracle::{EntryId, Outcome, StateMachine, Term};
 use serde::de::DeserializeOwned;
 
 use crate::encoding;
-use crate::failure::{Failure, applied, by_fate, ended, is_not_understood};
-use crate::failure::{Reason, Why, formed_anew};
+use crate::failure::{
+    Failure, Reason, Why, applied, by_fate, ended, formed_anew, is_not_understood,
+};
 use crate::handle::request::Ending;
 use crate::handle::submission::Submitted;
 

@@ -71,14 +71,13 @@ impl Cause {
     /// Finds the reason that a cluster has no leader or commits nothing, given its members and the
     /// statuses of all that answered.
     #[must_use]
-    pub fn of(members: &[Member], statuses: &[Status]) -> Option<Self> {
+    pub(crate) fn of(members: &[Member], statuses: &[Status]) -> Option<Self> {
         rules::apply(members, statuses)
     }
 
     /// The diagnosis of a cluster that has no leader for this reason.
-    #[doc(hidden)] // For `coracle-store`.
     #[must_use]
-    pub const fn diagnosis(&self) -> Diagnosis {
+    pub(crate) const fn diagnosis(&self) -> Diagnosis {
         match self {
             Self::NotFormed => Diagnosis::NotFormed,
             Self::Halted => Diagnosis::Halted,
@@ -121,9 +120,8 @@ impl Cause {
     }
 
     /// Describes further faults, as clauses to append to this cause. Empty if there are none.
-    #[doc(hidden)] // For `coracle-store`.
     #[must_use]
-    pub fn other_faults(&self, members: &[Member], statuses: &[Status]) -> String {
+    pub(crate) fn other_faults(&self, members: &[Member], statuses: &[Status]) -> String {
         let Self::Disk { is_full, .. } = *self else { return String::new() };
         let mut text = String::new();
         if let Some(disk) = Self::other_disk(is_full, statuses) {

@@ -1,12 +1,11 @@
 //! The keys that seal a program's datagrams, from a file that may change while the program runs.
 
-use std::fs;
 use std::io::{self, Error, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use coracle::Key;
 use data_encoding::HEXLOWER_PERMISSIVE;

@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
-use coracle::StaleCredentials;
-use coracle::internal::RefusedCertificates;
+use coracle::{RefusedCertificates, StaleCredentials};
 
 use super::refusals::CertificateFault;
 
@@ -30,7 +29,6 @@ struct Shared {
 impl Staleness {
     /// A handle with separate flags, so that two listeners do not overwrite each other's.
     #[must_use]
-    #[doc(hidden)] // For coracle-http.
     pub fn of_listener(&self, address: SocketAddr) -> Self {
         Self { listener: Some(address), ..self.clone() }
     }
@@ -64,15 +62,14 @@ impl Staleness {
     }
 
     /// Counts a client's certificate that was refused at this date, in seconds since 1970.
-    #[doc(hidden)] // For coracle-http.
     pub fn count_refusal(&self, reason: CertificateFault, date: u64) {
         let refused = &mut self.lock().refused;
         let count = refused.map_or(0, |it| it.count) + 1;
         *refused = Some(RefusedCertificates { count, date, reason: reason as u8 });
     }
 
+    /// The certificates of clients that were refused, if any.
     #[must_use]
-    #[doc(hidden)] // For the tests of coracle-http.
     pub fn refused_certificates(&self) -> Option<RefusedCertificates> {
         self.lock().refused
     }

@@ -245,7 +245,7 @@ mod tests {
     use coracle::Key;
 
     use super::*;
-    use crate::address::loopback;
+    use crate::addressing::loopback;
 
     /// Sends a datagram from this port, and completes the handshake. Returns whether `receiver` has
     /// opened the datagram.
@@ -274,7 +274,7 @@ mod tests {
     /// Whether a new client's first datagram reaches the member.
     fn is_served(member: &mut Sealing<2>, keys: &Keyring, port: u16, now: Ticks) -> bool {
         let mut client = ClientSealing::new(keys, None, Ticks(0)).unwrap();
-        let mut asker = crate::platform::client(&[crate::address::server(loopback(1))]).unwrap();
+        let mut asker = crate::platform::client(&[crate::addressing::server(loopback(1))]).unwrap();
         asker.status(None).unwrap();
         let buffer = &mut [0; 1500];
         let Some(coracle::ClientEvent::Send { datagram, .. }) = asker.poll(buffer) else {

@@ -11,16 +11,16 @@ mod twin;
 
 use std::net::{IpAddr, SocketAddr};
 
-use coracle::message::{HelloReply, Message, Standing};
-use coracle::wire::{Route, decode, is_tagged};
+use coracle::internal::message::{HelloReply, Message, Standing};
+use coracle::internal::wire::{Route, decode, is_tagged};
 use coracle::{
     Address, Configuration, Epoch, Member, MemberId, NodeId, RoleName, StateMachine, Ticks,
 };
 use log::{debug, info, warn};
 
 use super::maintenance::other_cluster::is_foreign;
-use crate::address::place;
-use crate::address::roster::{Peer, Roster};
+use crate::addressing::place;
+use crate::addressing::roster::{Peer, Roster};
 use crate::datagram::Endpoint;
 use crate::datagram::seal::FastChecksum;
 use crate::inquiry::{Inquiries, Task};

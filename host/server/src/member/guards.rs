@@ -6,17 +6,19 @@ pub mod vetting;
 use std::io;
 use std::time::Duration;
 
-use coracle::message::{Admin, AdminAnswer, Answer, Refusal, Want};
-use coracle::wire::ClientRoute;
+use coracle::internal::NodeInternals;
+use coracle::internal::message::{Answer, Want};
+use coracle::internal::wire::ClientRoute;
 use coracle::{
-    Change, ChangeError, ClientRequest, Index, NodeId, RoleName, Storage, Ticks, Timing,
+    Admin, AdminAnswer, Change, ChangeError, ClientRequest, Index, NodeId, Refusal, RoleName,
+    Storage, Ticks, Timing,
 };
 use log::{error, warn};
 
 use super::Member;
 use super::gate::{Action, Gate};
 use super::maintenance::overflow::{self, Overflow};
-use crate::address::place;
+use crate::addressing::place;
 use crate::datagram::Endpoint;
 use crate::environment::Outbox;
 use crate::guards::digest::Freeze;

@@ -2,6 +2,8 @@
 
 use std::io;
 
+use coracle::internal::NodeInternals;
+
 use super::Member;
 use crate::environment::Outbox;
 use crate::platform::ThreadMachine;

@@ -1,5 +1,6 @@
 //! Stops a member on request. A leader first transfers leadership.
 
+use coracle::internal::{NodeInternals, RaftInternals};
 use coracle::{NodeId, Part, RoleName, StateMachine, Ticks, Timing, TransferError};
 use log::{info, warn};
 

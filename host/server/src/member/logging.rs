@@ -14,14 +14,13 @@ mod silence;
 mod tail;
 mod unsaved;
 
-use coracle::{
-    Condition, Counters, Index, LONG_LEVEL, Member, NodeId, RoleName, StateMachine, Storage, Ticks,
-};
+use coracle::internal::LONG_LEVEL;
+use coracle::{Condition, Counters, Index, Member, NodeId, RoleName, StateMachine, Storage, Ticks};
 use log::{Level, debug, error, info, log, log_enabled, warn};
 
 use super::Contacts;
-use crate::address::from_here;
-use crate::address::roster::Roster;
+use crate::addressing::from_here;
+use crate::addressing::roster::Roster;
 use crate::datagram::filter::Way;
 use crate::platform::HostNode;
 use crate::settings::Settings;

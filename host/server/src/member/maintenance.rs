@@ -23,13 +23,13 @@ pub mod witnesses;
 
 use std::io::{self, ErrorKind};
 
-use coracle::internal::Membership;
+use coracle::internal::{Membership, NodeInternals, RaftInternals};
 use coracle::{Address, RoleName, StateMachine, Ticks};
 use log::warn;
 
 use super::{Member, log_dropped};
-use crate::address::encode;
-use crate::address::roster::Roster;
+use crate::addressing::encode;
+use crate::addressing::roster::Roster;
 use crate::environment::Outbox;
 use crate::handle::End;
 use crate::handle::view::View;

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use coracle::internal::{NodeInternals, RaftInternals};
 use coracle::{Destination, Epoch, Event, Index, RoleName, Storage, Ticks};
 use log::{info, warn};
 

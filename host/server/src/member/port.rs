@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use coracle::wire::is_reply;
+use coracle::internal::wire::is_reply;
 use coracle::{NodeId, Refused, SpareKeys, Ticks};
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;

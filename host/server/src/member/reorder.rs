@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use coracle::message::Message;
-use coracle::{Dropped, Index, StateMachine, Term, wire};
+use coracle::internal::message::Message;
+use coracle::internal::wire;
+use coracle::{Dropped, Index, StateMachine, Term};
 
 use super::log_dropped;
 use crate::datagram::Endpoint;
@@ -83,8 +84,8 @@ const MAX_KEPT: usize = 1024;
 #[cfg(test)]
 mod tests {
     use coracle::EntryId;
-    use coracle::message::Append;
-    use coracle::wire::{Header, Route};
+    use coracle::internal::message::Append;
+    use coracle::internal::wire::{Header, Route};
 
     use super::*;
 

@@ -10,8 +10,9 @@ pub mod waiting;
 
 use std::net::SocketAddr;
 
-use coracle::message::{Answer, Message, Want};
-use coracle::wire::{Header, Route, client_of, decode};
+use coracle::internal::NodeInternals;
+use coracle::internal::message::{Answer, Message, Want};
+use coracle::internal::wire::{Header, Route, client_of, decode};
 use coracle::{ClientId, ClientRequest, RoleName};
 
 use super::maintenance::other_cluster::is_foreign;

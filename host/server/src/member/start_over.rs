@@ -7,7 +7,7 @@ use coracle_disk::DiskError;
 use log::warn;
 
 use super::{End, Member};
-use crate::address::place;
+use crate::addressing::place;
 use crate::platform::ThreadMachine;
 use crate::settings::{Settings, Start};
 

@@ -3,10 +3,11 @@
 use std::fmt;
 use std::net::SocketAddr;
 
-use coracle::message::AdminAnswer;
-use coracle::{Address, Change, Index, Member, MemberId, Members, NodeId, Outcome, Part};
+use coracle::{
+    Address, AdminAnswer, Change, Index, Member, MemberId, Members, NodeId, Outcome, Part,
+};
 
-use crate::address::place;
+use crate::addressing::place;
 
 /// The members as one node knows them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,7 +126,7 @@ mod tests {
     use coracle::{Incarnation, LogSize, Sizes};
 
     use super::*;
-    use crate::address::{encode, loopback};
+    use crate::addressing::{encode, loopback};
 
     #[test]
     fn a_new_address_and_the_promotion_of_a_recruit_are_not_redundant() {

@@ -8,7 +8,7 @@ use serde::{Serialize, Serializer};
 
 use super::MemberList;
 use super::text::Beside;
-use crate::address::place;
+use crate::addressing::place;
 
 /// The statuses of the members that answered.
 pub type Statuses = BTreeMap<NodeId, Status>;

@@ -44,9 +44,8 @@ impl Warning {
     }
 
     /// What its `kind` stands for.
-    #[doc(hidden)] // For `coracle-store`, `coracle-testing` and the program.
     #[must_use]
-    pub fn diagnosis(&self) -> Diagnosis {
+    pub(crate) fn diagnosis(&self) -> Diagnosis {
         Diagnosis::of_warning(self.kind)
     }
 }
@@ -301,7 +300,10 @@ mod tests {
         let mut report = crate::Report::new(status(), Vec::new());
         report.warn("disk_quota", "from a later version".to_owned());
         let unknown = report.warnings()[0].diagnosis();
-        assert_eq!((unknown.name(), unknown.urgency()), ("disk_quota", crate::Urgency::Warning));
+        assert_eq!(
+            (unknown.name(), unknown.urgency()),
+            ("disk_quota", crate::report::diagnosis::Urgency::Warning)
+        );
         assert_eq!(unknown.remedy(), "read its log");
     }
 

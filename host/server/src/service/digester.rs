@@ -1,7 +1,8 @@
 //! Takes the digest of a service's state, with what another build needs to compare it.
 
 use super::build::Build;
-use super::{Service, convert, fingerprint};
+use super::trials::convert;
+use super::{Service, fingerprint};
 use crate::guards::fault::caught;
 use crate::guards::hash::{hash_bytes, mix};
 use crate::guards::probe::{Digest, Restored};

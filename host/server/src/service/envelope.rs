@@ -7,8 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::build::Build;
 use super::ledger::{Subject, Verdict};
 use super::{Service, encoding, warnings};
-use crate::failure::Failure;
-use crate::failure::Reason;
+use crate::failure::{Failure, Reason};
 
 /// A command of a [`Replica`](super::Replica).
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

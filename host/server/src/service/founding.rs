@@ -5,6 +5,7 @@
 //! that. An older cluster gets no marker: its members may have replayed its log onto a changed
 //! state already, and a snapshot would make that permanent.
 
+use coracle::internal::NodeInternals;
 use coracle::{EntryKind, Index, RoleName, Term};
 use log::debug;
 

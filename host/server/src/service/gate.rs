@@ -6,7 +6,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::task::Poll;
 
-use coracle::{Condition, Index, LongReadiness, NodeId, Part, RoleName, Term, Ticks, Timing};
+use coracle::internal::{LongReadiness, NodeInternals};
+use coracle::{Condition, Index, NodeId, Part, RoleName, Term, Ticks, Timing};
 use log::{debug, warn};
 
 use super::founding::Founding;

@@ -1,7 +1,6 @@
 //! How a program uses its member of a service.
 
-use std::fmt;
-use std::io;
+use std::{fmt, io};
 
 use coracle::Status;
 

@@ -1,16 +1,13 @@
 //! Clients of a service in processes that are not members.
 
-use std::fmt;
-use std::io;
 use std::marker::PhantomData;
 use std::sync::mpsc::{Sender, channel};
-use std::thread;
 use std::time::Duration;
+use std::{fmt, io, thread};
 
 use super::Service;
 use super::envelope::{Reply, wrap};
-use crate::address::list;
-use crate::address::look_up_servers;
+use crate::addressing::{list, look_up_servers};
 use crate::failure::Failure;
 use crate::guards::probe::append;
 use crate::handle::pending::Pending;

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use coracle::internal::{NodeInternals, RaftInternals};
 use coracle::{Index, Storage, Ticks};
 
 use super::backend::Position;

@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use coracle::message::{Admin, AdminAnswer};
+use coracle::internal::ClientInternals;
 use coracle::{
-    Change, ChangeError, EntryId, Epoch, FoundAloneError, Index, Key, Member, NodeId, Outcome,
-    Part, Term, TransferError,
+    Admin, AdminAnswer, Change, ChangeError, EntryId, Epoch, FoundAloneError, Index, Key, Member,
+    NodeId, Outcome, Part, Term, TransferError,
 };
 
 use super::{Failure, STATUS_LIMIT, Session, Surveys, ended, not_started};
-use crate::failure::Effect;
 use crate::failure::refusals::{change_error, found_error, may_follow_success, transfer_error};
-use crate::failure::unknown_answer;
+use crate::failure::{Effect, unknown_answer};
 use crate::keys::keyring::Keyring;
 use crate::platform::CLUSTER;
 use crate::report::{MemberList, member_list};
@@ -43,7 +42,7 @@ enum Refused {
 impl Session {
     /// Whether this node is a recruit, which votes once it has caught up. `false` if no node
     /// answers.
-    pub fn waits_for_vote(&mut self, id: NodeId) -> bool {
+    pub(crate) fn waits_for_vote(&mut self, id: NodeId) -> bool {
         let is_meant = |member: &Member| member.member.id == id && member.part == Part::Recruit;
         self.members().is_ok_and(|list| list.members.iter().any(is_meant))
     }
@@ -199,7 +198,7 @@ impl Session {
     ///
     /// # Errors
     /// When it does not answer.
-    pub fn members_at(&mut self, place: usize) -> Result<MemberList, Failure> {
+    pub(crate) fn members_at(&mut self, place: usize) -> Result<MemberList, Failure> {
         self.members_of(Some(place), self.limits.status)
     }
 

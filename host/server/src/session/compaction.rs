@@ -5,7 +5,7 @@ use std::time::Duration;
 use coracle::Index;
 
 use super::Session;
-use crate::address::place;
+use crate::addressing::place;
 use crate::failure::Failure;
 use crate::guards::probe::{Compacted, Probe, Probed};
 

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use coracle::message::{Answer, Message, Refusal, Request, Want};
-use coracle::wire::{self, ClientRoute, Header, Route};
-use coracle::{ClientId, Epoch};
+use coracle::internal::message::{Answer, Message, Request, Want};
+use coracle::internal::wire::{self, ClientRoute, Header, Route};
+use coracle::{ClientId, Epoch, Refusal};
 use log::warn;
 
 use super::Session;

@@ -1,5 +1,6 @@
 //! Commands that are valid in one epoch only, because they contain its indexes.
 
+use coracle::internal::ClientInternals;
 use coracle::{EntryId, Epoch};
 use serde::de::DeserializeOwned;
 
@@ -27,7 +28,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`Session::change`].
-    pub fn change_in<R: DeserializeOwned>(
+    pub(crate) fn change_in<R: DeserializeOwned>(
         &mut self,
         epoch: Epoch,
         command: impl AsRef<[u8]>,

@@ -8,12 +8,12 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use coracle::wire::{Route, decode};
+use coracle::internal::wire::{Route, decode};
 use coracle::{Epoch, Index, NodeId, RoleName, Server, Status};
 use log::{debug, warn};
 
 use super::{Failure, MemberList, STATUS_LIMIT, Session, not_started, status_in};
-use crate::address::{place, server};
+use crate::addressing::{place, server};
 use crate::datagram::seal::FastChecksum;
 use crate::inquiry::Listed;
 use crate::limits::MAX_NODES;
@@ -118,7 +118,7 @@ impl Session {
     ///
     /// # Errors
     /// If no server answers.
-    pub fn status_of_any_server(&mut self) -> Result<Status, Failure> {
+    pub(crate) fn status_of_any_server(&mut self) -> Result<Status, Failure> {
         let deadline = self.now().saturating_add(self.limits.status);
         loop {
             self.client.for_new_operation().status(None).map_err(not_started)?;
@@ -140,8 +140,7 @@ impl Session {
     }
 
     /// Starts the next operation at this server, if it is one of the session's.
-    #[doc(hidden)] // For the locks of `coracle-store`.
-    pub fn prefer(&mut self, server: SocketAddr) {
+    pub(crate) fn prefer(&mut self, server: SocketAddr) {
         let servers = self.servers().to_vec();
         self.use_servers(&servers, Some(server));
     }

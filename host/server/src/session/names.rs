@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use coracle::Fate;
-use coracle::message::Refusal;
+use coracle::{Fate, Refusal};
 
 use super::Session;
-use crate::failure::Reason;
-use crate::failure::{Failure, by_fate, by_refusal, refused};
+use crate::failure::{Failure, Reason, by_fate, by_refusal, refused};
 use crate::guards::name::{Called, Name};
 use crate::guards::probe::Probe;
 use crate::report::warnings::old_member;

@@ -11,8 +11,11 @@ impl Session {
     ///
     /// # Errors
     /// The reason that it cannot. Nothing has changed.
-    #[doc(hidden)] // For the program.
-    pub fn check_newcomer(&mut self, status: &Status, address: SocketAddr) -> Result<(), Failure> {
+    pub(crate) fn check_newcomer(
+        &mut self,
+        status: &Status,
+        address: SocketAddr,
+    ) -> Result<(), Failure> {
         let (list, id) = (self.members()?, status.member.id);
         // An attempt that failed may have left it in this epoch.
         let is_left_over = status.epoch == self.heard_in && list.find(status.member).is_none();

@@ -3,8 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use coracle::message::{self, Message};
-use coracle::{ClientCounters, ClientEvent, Fate, Member, Outcome, Status, wire};
+use coracle::internal::message::{self, Message};
+use coracle::internal::wire;
+use coracle::{ClientCounters, ClientEvent, Fate, Member, Outcome, Status};
 use log::debug;
 
 use super::Session;
@@ -12,8 +13,7 @@ use super::following::Following;
 use super::link::Received;
 use super::survey::Surveys;
 use crate::datagram::seal::FastChecksum;
-use crate::failure::Reason;
-use crate::failure::{Effect, Failure, by_fate};
+use crate::failure::{Effect, Failure, Reason, by_fate};
 use crate::inquiry::cause::{Cause, Timeout};
 
 /// The progress of the operation under way.

@@ -1,14 +1,13 @@
 //! An operator's requests through a member's own handle.
 
-use std::fmt;
 use std::net::SocketAddr;
-use std::thread;
 use std::time::Duration;
+use std::{fmt, thread};
 
 use coracle::{Change, LogSize, NodeId, Sizes};
 
 use super::Session;
-use crate::address::{any_address, encode, from_here, place, server};
+use crate::addressing::{any_address, encode, from_here, place, server};
 use crate::failure::Failure;
 use crate::guards::name::Called;
 use crate::handle::Handle;

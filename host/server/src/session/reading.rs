@@ -8,8 +8,9 @@ use serde::Serialize;
 
 use super::Session;
 use super::survey::Surveys;
-use crate::failure::{Failure, ended, is_not_understood, not_started, not_understood};
-use crate::failure::{formed_anew, unknown_answer};
+use crate::failure::{
+    Failure, ended, formed_anew, is_not_understood, not_started, not_understood, unknown_answer,
+};
 use crate::limits::{DATAGRAM_BYTES, SHORT_BYTES};
 use crate::platform::ticks;
 use crate::transfer::LongClient;
@@ -31,7 +32,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`Session::query`].
-    pub fn ask<T>(
+    pub(crate) fn ask<T>(
         &mut self,
         query: &impl Serialize,
         take: impl Fn(&[u8]) -> Option<T>,
@@ -48,7 +49,7 @@ impl Session {
     ///
     /// A [`status`](Self::status) cannot replace it: that may come from a witness, which forwards
     /// queries but has no log.
-    pub const fn read_index(&self) -> Index {
+    pub(crate) const fn read_index(&self) -> Index {
         self.read_index
     }
 
@@ -56,7 +57,7 @@ impl Session {
     /// suit queries that a member [holds](crate::Server::waiting). Commands are unaffected.
     ///
     /// If the first server is a known witness, queries start at a member with data instead.
-    pub fn pace(&mut self, shortest: Duration, longest: Duration) {
+    pub(crate) fn pace(&mut self, shortest: Duration, longest: Duration) {
         let shortest = ticks(shortest).max(Ticks(1));
         let longest = ticks(longest).max(shortest);
         match self.link.client(self.client.servers(), (shortest, longest)) {
@@ -73,8 +74,7 @@ impl Session {
     }
 
     /// Pads queries only for answers of up to 16 bytes, or as usual again. Longer answers then fail.
-    #[doc(hidden)] // For the renewals of `coracle-store`.
-    pub const fn expect_brief_answers(&mut self, is_brief: bool) {
+    pub(crate) const fn expect_brief_answers(&mut self, is_brief: bool) {
         self.is_brief = is_brief;
     }
 

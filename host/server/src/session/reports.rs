@@ -45,8 +45,7 @@ impl Session {
 
     /// Asks any of the servers which epochs its cluster descends from. That needs no leader. Returns
     /// `None` if none answers.
-    #[doc(hidden)] // For `coracle-host`.
-    pub fn ancestors(&self, limit: Duration) -> Option<Vec<Epoch>> {
+    pub(crate) fn ancestors(&self, limit: Duration) -> Option<Vec<Epoch>> {
         let servers: Vec<_> = self.servers().iter().map(|server| server.address).collect();
         let answer = self.inquire_aside(limit, async |inquiries, limit| {
             inquiries.probe(&servers, Probe::Ancestors, limit).await

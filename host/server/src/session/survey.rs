@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use coracle::wire::{Header, Route, decode};
+use coracle::internal::wire::{Header, Route, decode};
 use coracle::{Status, Ticks};
 use log::warn;
 use rand_chacha::ChaCha8Rng;
@@ -65,7 +65,7 @@ impl Session {
 
     /// Asks the nodes at these addresses for their status, all at once. Nodes that do not answer
     /// within `limit` are left out. A command that can be retried stays so.
-    pub fn statuses_at(
+    pub(crate) fn statuses_at(
         &self,
         addresses: impl IntoIterator<Item = SocketAddr>,
         limit: Duration,

@@ -249,7 +249,7 @@ impl Wake for PollWaker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::address::loopback;
+    use crate::addressing::loopback;
 
     fn event_loop() -> (EventLoop, SocketAddr) {
         let socket = bind(loopback(0), Duration::ZERO).unwrap();

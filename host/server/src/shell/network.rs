@@ -1,13 +1,12 @@
 //! The network interfaces and routes of this machine.
 
-use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use log::warn;
 
-use crate::address::{Lookup, look_up_other};
+use crate::addressing::{Lookup, look_up_other};
 use crate::environment::Network;
 
 /// The operating system's network.

@@ -26,7 +26,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::address::loopback;
+    use crate::addressing::loopback;
 
     /// Collects the datagrams that arrive within a second, with their sources.
     fn receive(

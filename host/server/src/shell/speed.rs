@@ -15,7 +15,6 @@ pub struct AdjustableClock {
 }
 
 /// Converts between real time and the time of a clock that may be slower.
-#[doc(hidden)] // For `coracle-product`.
 #[derive(Clone, Copy, Debug)]
 pub struct TimeScale {
     /// Both times when the speed last changed.

@@ -70,31 +70,29 @@ impl<M: ThreadMachine> Steps<M> {
     }
 
     /// Counters of the member's datagrams and syncs.
-    pub const fn traffic(&self) -> &Traffic {
+    pub(crate) const fn traffic(&self) -> &Traffic {
         &self.event_loop.traffic
     }
 
     /// Lets the program report credentials that it cannot reload. The member's status then has a warning.
-    pub const fn staleness(&self) -> &Staleness {
+    pub(crate) const fn staleness(&self) -> &Staleness {
         self.member.staleness()
     }
 
     /// Replaces the system's wall clock. The member only reports it in its status, where clients read it to choose
     /// the first fencing token of an epoch.
-    pub const fn set_wall_clock(&mut self, clock: fn() -> SystemTime) {
+    pub(crate) const fn set_wall_clock(&mut self, clock: fn() -> SystemTime) {
         self.member.set_wall_clock(clock);
     }
 
     /// Changes the speed of the member's clock. Full speed is 1,000, and zero stops it. Leases are
     /// safe only while all clocks run at the same speed.
-    #[doc(hidden)] // For the program's local cluster.
-    pub fn set_speed(&mut self, ticks_per_millisecond: u32) {
+    pub(crate) fn set_speed(&mut self, ticks_per_millisecond: u32) {
         self.event_loop.clock.set_speed(ticks_per_millisecond);
     }
 
     /// See [`Member::propose`].
-    #[doc(hidden)] // For the program's local cluster.
-    pub fn propose(&mut self, command: &M::Command<'_>) -> Result<EntryId, ProposeError> {
+    pub(crate) fn propose(&mut self, command: &M::Command<'_>) -> Result<EntryId, ProposeError> {
         self.member.propose(self.event_loop.now(), command)
     }
 

@@ -1,19 +1,19 @@
 //! The real machine's [`Environment`].
 
-use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
 use std::task::Waker;
-use std::thread;
 use std::time::{Duration, Instant, SystemTime};
+use std::{io, thread};
 
 use coracle::{NodeId, Ticks};
-use coracle_disk::{Ballot, DiskError, Identity, Recovered};
+use coracle_disk::internal::Ballot;
+use coracle_disk::{DiskError, Identity, Recovered};
 use rand_chacha::ChaCha8Rng;
 
-use crate::address::look_up_other;
-use crate::address::roster::Roster;
+use crate::addressing::look_up_other;
+use crate::addressing::roster::Roster;
 use crate::datagram::traffic::Traffic;
 use crate::environment::{Environment, Job, Network};
 use crate::handle::request::Request;
@@ -122,7 +122,7 @@ impl<M: ThreadMachine> Environment for System<M> {
     }
 
     fn set_aside(&mut self, path: &Path) -> Result<PathBuf, DiskError> {
-        coracle_disk::set_aside(path)
+        coracle_disk::internal::set_aside(path)
     }
 }
 

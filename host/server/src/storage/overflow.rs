@@ -1,7 +1,8 @@
 //! A log that has outgrown the memory because no snapshot succeeds.
 
 use coracle::{Index, Storage};
-use coracle_disk::{Files, Load};
+use coracle_disk::Files;
+use coracle_disk::internal::Load;
 
 use super::{HostStorage, Note, read_note};
 

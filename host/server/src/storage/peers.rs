@@ -47,7 +47,7 @@ mod tests {
     use coracle_disk::Directory;
 
     use super::*;
-    use crate::address::loopback;
+    use crate::addressing::loopback;
     use crate::datagram::traffic::Traffic;
     use crate::storage::metered::Metered;
 

@@ -3,7 +3,8 @@
 use std::io;
 
 use coracle::{EntryKind, Index, LogSize, Member, Members, Memory, NodeId, Options, Raft, Seal};
-use coracle_disk::{Load, RaftError, Recovered, Replay, SnapshotReader, walk};
+use coracle_disk::internal::{DiskInternals, Load, Replay, walk};
+use coracle_disk::{RaftError, Recovered, SnapshotReader};
 use rand_core::Rng;
 
 use super::HostStorage;

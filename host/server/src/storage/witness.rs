@@ -1,7 +1,8 @@
 //! The storage of a witness: its vote, with or without a directory. It has no entries or snapshots.
 
 use coracle::{Persisted, Receipt, Ticks, Write};
-use coracle_disk::{DiskError, News, WitnessDisk};
+use coracle_disk::internal::WitnessDisk;
+use coracle_disk::{DiskError, News};
 
 use super::clock::Clock;
 use super::notes::Notes;

@@ -9,7 +9,8 @@ use coracle::{
     Address, EntryId, Epoch, HardState, Incarnation, LogSize, Member, MemberId, Members, NodeId,
     Raft, Saved, Sizes, StateMachine, encode_members,
 };
-use coracle_disk::{Batch, Directory, DiskError, Files, Identity, Medium, is_ignored};
+use coracle_disk::internal::{Batch, Medium, is_ignored};
+use coracle_disk::{Directory, DiskError, Files, Identity};
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 
@@ -59,8 +60,7 @@ impl Restore {
     }
 
     /// Draws the new cluster's ids from this seed, so that a simulation repeats exactly.
-    #[doc(hidden)] // For coracle-product.
-    pub const fn seed(mut self, seed: [u8; 32]) -> Self {
+    pub(crate) const fn seed(mut self, seed: [u8; 32]) -> Self {
         self.seed = Some(seed);
         self
     }
@@ -113,8 +113,7 @@ impl Restore {
     ///
     /// # Errors
     /// If that cannot be deleted.
-    #[doc(hidden)] // For `coracle restore`.
-    pub fn discard_staged(path: &Path) -> io::Result<()> {
+    pub(crate) fn discard_staged(path: &Path) -> io::Result<()> {
         let staging = path.join(STAGING);
         match fs::remove_dir_all(&staging) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -161,7 +160,7 @@ impl Restore {
     ///
     /// # Errors
     /// If the files are unusable. They may then hold part of the state.
-    pub fn write_files<M: StateMachine, F: Files + Sync>(
+    pub(crate) fn write_files<M: StateMachine, F: Files + Sync>(
         &self,
         open: impl Fn() -> Result<F, DiskError>,
         mut random: ChaCha8Rng,

@@ -4,7 +4,8 @@ use coracle::{
     BadSnapshot, Epoch, FoundAloneError, Full, HardState, Incarnation, MemberId, Sink, Sizes,
     Source, Term, encode_members,
 };
-use coracle_disk::{Batch, Directory, Medium};
+use coracle_disk::Directory;
+use coracle_disk::internal::{Batch, Medium};
 use tempfile::TempDir;
 
 use super::*;
@@ -109,7 +110,7 @@ fn an_entry_that_does_not_decode_is_refused_and_nothing_is_written() {
 
 /// A part of a long command, which starts with its level.
 fn part(offset: u8, total: u8, bytes: &[u8]) -> Vec<u8> {
-    entry(coracle::LONG_LEVEL + 1, &[&[0, offset, total], bytes].concat())
+    entry(coracle::internal::LONG_LEVEL + 1, &[&[0, offset, total], bytes].concat())
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Describes log entries as text.
 
-use coracle::internal::CommandContent;
-use coracle::{Entry, EntryKind, LONG_LEVEL};
+use coracle::internal::{CommandContent, LONG_LEVEL};
+use coracle::{Entry, EntryKind};
 
 /// Describes a command, given its postcard bytes. Returns `None` if they cannot be decoded.
 pub type Describe = fn(&[u8]) -> Option<String>;

@@ -11,9 +11,12 @@ use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use coracle::message::{Answer, Message, Refusal, Request, Want};
-use coracle::wire::{self, Header};
-use coracle::{ClientDropped, ClientEvent, Fate, NodeId, Outcome, StartError, Ticket, Ticks};
+use coracle::internal::ClientInternals;
+use coracle::internal::message::{Answer, Message, Request, Want};
+use coracle::internal::wire::{self, Header};
+use coracle::{
+    ClientDropped, ClientEvent, Fate, NodeId, Outcome, Refusal, StartError, Ticket, Ticks,
+};
 
 use super::{CommandId, Echo, FULL_BYTES, Step, TransferReply, encode, with_hints};
 use crate::datagram::seal::FastChecksum;

@@ -1,9 +1,10 @@
-use coracle::wire::MAX_NUMBER;
+use coracle::internal::ClientInternals;
+use coracle::internal::wire::MAX_NUMBER;
 use coracle::{ClientDropped, ClientEvent, ClientId, ClusterId, EntryId, Epoch, Ticket, Ticks};
 
 use super::flight::Flight;
 use super::*;
-use crate::address::{loopback, server};
+use crate::addressing::{loopback, server};
 use crate::platform::client;
 
 const ROUTE: ClientRoute =

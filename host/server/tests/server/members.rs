@@ -1,15 +1,14 @@
 //! Members as their programs use them: real sockets on the loopback interface, and real threads.
 
-use std::array;
 use std::collections::BTreeSet;
 use std::net::UdpSocket;
 use std::path::Path;
 use std::sync::mpsc::channel;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{array, thread};
 
 use coracle::{BadSnapshot, Change, Full, NodeId, Part, Sink, Source, StateMachine};
-use coracle_server::address::{encode, loopback};
+use coracle_server::internal::address::{encode, loopback};
 use coracle_server::{End, Failure, Handle, Server, snapshot};
 use coracle_udp::Stopwatch;
 use coracle_udp::members::{STEADY, placed, session};

@@ -15,13 +15,12 @@ mod slow;
 mod snapshots;
 mod upgrades;
 
-use std::array;
 use std::path::Path;
-use std::thread;
 use std::time::Duration;
+use std::{array, thread};
 
 use coracle::{BadSnapshot, Full, Key, Sink, Source, StateMachine, Status};
-use coracle_server::address::loopback;
+use coracle_server::internal::address::loopback;
 use coracle_server::service::Builder;
 use coracle_server::{
     Failure, Keyring, Reason, Remote, Report, Server, Service, ServiceHandle, Session, snapshot,
@@ -116,7 +115,11 @@ impl Site {
         self.folder.path()
     }
 
-    fn place<M: coracle_server::ThreadMachine>(&self, server: Server<M>, id: u32) -> Server<M> {
+    fn place<M: coracle_server::internal::ThreadMachine>(
+        &self,
+        server: Server<M>,
+        id: u32,
+    ) -> Server<M> {
         let server = server.id(id).members(self.list()).patience(PATIENCE);
         server.data_dir(self.path().join(id.to_string()))
     }

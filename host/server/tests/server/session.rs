@@ -5,6 +5,7 @@ mod world;
 use std::time::Duration;
 
 use coracle::{Condition, EntryId, Epoch, Index, NodeId, RoleName, Sizes, Term, Ticks};
+use coracle_server::internal::SessionInternals;
 use coracle_server::{Cause, Failure, Session};
 use world::{State, World};
 

@@ -5,8 +5,9 @@ use std::thread;
 use std::time::Duration;
 
 use coracle::{BadSnapshot, Full, Sink, Source, StateMachine};
-use coracle_server::limits::{COMMAND_BYTES, TRANSFER_BYTES};
-use coracle_server::{Failure, Server, Way, decode_token, snapshot};
+use coracle_server::internal::limits::{COMMAND_BYTES, TRANSFER_BYTES};
+use coracle_server::internal::{ServerInternals, SessionInternals, Way, decode_token};
+use coracle_server::{Failure, Server, snapshot};
 use coracle_udp::members::{STEADY, Trio, losing, lossy};
 
 /// Records the number of each command, and responds with its text.
@@ -150,7 +151,8 @@ fn the_token_of_a_long_command_finds_its_response() {
     let trio = Trio::start(|_| {
         let is_cut = Arc::clone(&is_cut);
         echo().filter(losing(move |way, _, datagram| {
-            let is_long_reply = coracle::wire::is_reply(datagram) && datagram.len() > 1000;
+            let is_long_reply =
+                coracle::internal::wire::is_reply(datagram) && datagram.len() > 1000;
             way == Way::Out && is_long_reply && is_cut.load(Ordering::SeqCst)
         }))
     });

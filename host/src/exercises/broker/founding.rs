@@ -12,10 +12,11 @@ use coracle::{
     HardState, Incarnation, Index, LogSize, Member, MemberId, Members, NodeId, Sizes, Term,
     encode_members,
 };
-use coracle_disk::{Batch, Directory, Identity, Medium, Options};
-use coracle_server::address::encode;
-use coracle_server::limits::DATAGRAM_BYTES;
-use coracle_server::{CLUSTER, Roster};
+use coracle_disk::internal::{Batch, Medium};
+use coracle_disk::{Directory, Identity, Options};
+use coracle_server::internal::address::encode;
+use coracle_server::internal::limits::DATAGRAM_BYTES;
+use coracle_server::internal::{CLUSTER, Roster};
 
 /// Writes the first entry and the hard state into an empty directory.
 ///

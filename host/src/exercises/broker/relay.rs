@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::sync::mpsc;
 
 use coracle::Ticks;
-use coracle_server::address::loopback;
-use coracle_server::limits::MAX_NODES;
-use coracle_server::{Filter, Roster, Way};
+use coracle_server::internal::address::loopback;
+use coracle_server::internal::limits::MAX_NODES;
+use coracle_server::internal::{Filter, Roster, Way};
 use data_encoding::BASE64;
 use serde_json::{Value, json};
 use tokio::sync::mpsc::Sender;

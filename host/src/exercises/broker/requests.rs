@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use coracle::{StateMachine, Ticks, Timing};
 use coracle_machines::store::{Answer, Command, Query, Response};
-use coracle_server::address::loopback;
+use coracle_server::internal::ServerInternals;
+use coracle_server::internal::address::loopback;
 use coracle_server::{Failure, Handle, Server};
 use coracle_store::internal::Key;
 use coracle_store::{STANDARD_CAPACITY, Store};

@@ -1,10 +1,9 @@
 //! Waits in the queue until the lock is held.
 
-use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{mem, thread};
 
 use coracle_store::lock::{DEFAULT_HOLD, Held, LockOptions, LockStatus, Place, now};
 use coracle_store::{Client, StoreError};

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use coracle::{NodeId, RoleName, Status};
 use coracle_server::MemberList;
+use coracle_server::internal::SessionInternals;
 
 use super::lead::{Answer, Leadership, Voters};
 use super::network::{list, shown};

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use coracle_server::limits::MAX_NODES;
+use coracle_server::internal::limits::MAX_NODES;
 
 use crate::faults::{FAULTS, RandomFaults};
 #[cfg(feature = "http")]

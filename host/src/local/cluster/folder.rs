@@ -5,9 +5,10 @@ use std::io::{self, Error, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use coracle::{Epoch, NodeId};
-use coracle_disk::{Ballot, ReadOnly, Recovered};
-use coracle_server::limits::MAX_NODES;
-use coracle_server::members;
+use coracle_disk::Recovered;
+use coracle_disk::internal::{Ballot, ReadOnly};
+use coracle_server::internal::limits::MAX_NODES;
+use coracle_server::internal::members;
 use tempfile::TempDir;
 
 use crate::local::cluster::ClusterArguments;

@@ -6,7 +6,8 @@ use std::time::Duration;
 use coracle::{Change, NodeId, Part};
 use coracle_server::Failure;
 use coracle_server::address::server;
-use coracle_server::limits::MAX_NODES;
+use coracle_server::internal::SessionInternals;
+use coracle_server::internal::limits::MAX_NODES;
 
 use super::actions::refused;
 use super::lead::Leadership;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use coracle::NodeId;
-use coracle_server::Way;
+use coracle_server::internal::Way;
 
 use crate::faults::{Delay, Fault, Order, Probability, RandomFaults, Targets};
 

@@ -2,7 +2,8 @@
 //! cluster.
 
 use clap::Args;
-use coracle_server::{Server, ThreadMachine};
+use coracle_server::Server;
+use coracle_server::internal::ThreadMachine;
 
 /// Membership options.
 #[derive(Args, Clone, Debug)]

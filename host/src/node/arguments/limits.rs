@@ -5,8 +5,9 @@ use std::str::FromStr;
 use clap::Args;
 use coracle::{Lease, TableLimits};
 use coracle_machines::store::Capacity;
-use coracle_server::limits::{MAX_COMMAND_BYTES, MAX_PENDING, MAX_SESSIONS};
-use coracle_server::{Server, ThreadMachine};
+use coracle_server::Server;
+use coracle_server::internal::ThreadMachine;
+use coracle_server::internal::limits::{MAX_COMMAND_BYTES, MAX_PENDING, MAX_SESSIONS};
 
 use crate::settings::sizes::{LogArguments, STORE_KEYS, parse_buffer_size, parse_size};
 

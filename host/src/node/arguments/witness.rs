@@ -2,7 +2,8 @@
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, Error, FromArgMatches};
-use coracle_server::{Server, ThreadMachine};
+use coracle_server::Server;
+use coracle_server::internal::ThreadMachine;
 
 /// The options as clap parses them.
 #[derive(Args, Clone, Copy, Debug)]

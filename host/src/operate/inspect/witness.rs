@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::Path;
 
-use coracle_disk::{Ballot, ReadOnly};
+use coracle_disk::internal::{Ballot, ReadOnly};
 use serde::Serialize;
 
 use super::{Candidate, explain};

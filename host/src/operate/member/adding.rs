@@ -5,8 +5,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use coracle::{Change, Index, LogSize, Member, MemberId, NodeId, Part, Sizes, Status};
-use coracle_server::address::{encode, place, server};
-use coracle_server::limits::DATAGRAM_BYTES;
+use coracle_server::address::server;
+use coracle_server::internal::SessionInternals;
+use coracle_server::internal::address::{encode, place};
+use coracle_server::internal::limits::DATAGRAM_BYTES;
 use coracle_server::{Failure, Session};
 
 use crate::os::{Instant, thread};

@@ -4,9 +4,8 @@
 //! show what it is for: proxies, for example, only watch.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::sync::{Mutex, PoisonError};
+use std::{fs, io};
 
 use crate::hold::guard::units::control_group;
 use crate::service::netlink;

@@ -1,11 +1,9 @@
 //! Tells the log, systemd and the hook about changes of state.
 
-use std::io;
-use std::mem;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, mem, thread};
 
 use coracle_service::{Health, Report, State, View};
 

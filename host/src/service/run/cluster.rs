@@ -1,10 +1,9 @@
 //! Reads the service's view from the store, and writes this machine's report.
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use coracle::Server;
 use coracle_service::{Details, Event, Overview, PREFIX, Report, View, changes};

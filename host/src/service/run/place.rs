@@ -9,6 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use coracle_machines::store::MIN_LEASE;
+use coracle_server::internal::SessionInternals;
 use coracle_service::{Definition, lock_name};
 use coracle_store::internal::release_places;
 use coracle_store::lock::{LockOptions, LockStatus, Place};

@@ -1,9 +1,8 @@
 //! Finds out whether this machine could run the service, and what is wrong with its definition.
 
-use std::io;
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use coracle_service::{Check, Definition, Details, Probe, READY_CHECK};
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use coracle_server::duration;
+use coracle_server::internal::duration;
 use coracle_service::Deadlines;
 use coracle_store::lock::LONGEST_HOLD;
 

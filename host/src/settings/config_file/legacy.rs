@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle_server::duration;
+use coracle_server::internal::duration;
 use fundu::{Config, Multiplier, Parser, TimeUnit, TimeUnitsLike};
 use toml::Value;
 

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::PathBuf;
 
-use coracle_server::address::normalize;
-use coracle_server::limits::MAX_NODES;
+use coracle_server::internal::address::normalize;
+use coracle_server::internal::limits::MAX_NODES;
 use serde::Deserialize;
 use toml::{Spanned, Value};
 

@@ -3,7 +3,8 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
-use coracle_server::address::{listen_address, normalize};
+use coracle_server::address::listen_address;
+use coracle_server::internal::address::normalize;
 
 use super::{ConfigFile, Machine};
 use crate::os::UdpSocket;

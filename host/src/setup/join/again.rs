@@ -7,8 +7,8 @@ use std::path::Path;
 
 use coracle::{Epoch, Index};
 use coracle_disk::DiskError;
-use coracle_server::STAGING;
 use coracle_server::address::any_address;
+use coracle_server::internal::STAGING;
 use coracle_store::Client;
 
 use super::{JoinArguments, connect, remove};

@@ -7,7 +7,9 @@ use std::time::Duration;
 use clap::Args;
 use coracle::{Key, KeyError, NodeId, Status};
 use coracle_server::Keyring;
-use coracle_server::address::{any_address, place};
+use coracle_server::address::any_address;
+use coracle_server::internal::SessionInternals;
+use coracle_server::internal::address::place;
 use data_encoding::HEXLOWER_PERMISSIVE;
 
 use super::{missing, successor};

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use coracle_server::address::{encode, place};
+use coracle_server::internal::SessionInternals;
+use coracle_server::internal::address::{encode, place};
 use coracle_server::{MemberList, Session};
 use coracle_store::Client;
 

@@ -5,9 +5,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use coracle::{Epoch, Index, Status, Ticks, Timing};
-use coracle_server::address::{address_like, any_address, listen_address, server};
-use coracle_server::limits::MAX_NODES;
-use coracle_server::{Keyring, Session, is_of_member, time_to_hear};
+use coracle_server::address::{any_address, listen_address, server};
+use coracle_server::internal::address::address_like;
+use coracle_server::internal::limits::MAX_NODES;
+use coracle_server::internal::{SessionInternals, is_of_member, time_to_hear};
+use coracle_server::{Keyring, Session};
 
 use super::{Finding, Survey, Verdict};
 use crate::os::{self, Instant, UdpSocket, thread};

@@ -6,7 +6,7 @@ use coracle_machines::store::{
     Command, Condition, Expected, LeaseId, Life, List, MAX_OPERATIONS, MAX_PIECE_BYTES, Operation,
     Value,
 };
-use coracle_server::duration;
+use coracle_server::internal::duration;
 use coracle_store::internal::integer::to_big;
 use log::{Level, log_enabled};
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use coracle::{EntryId, Server};
 use coracle_machines::store::{Answer, BACKUP_CHUNK_BYTES, BackupReply, BackupStep, Query};
+use coracle_server::internal::SessionInternals;
 use coracle_server::{Failure, Session};
 use log::{debug, info};
 

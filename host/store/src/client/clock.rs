@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub(crate) use coracle_server::system_clock as now;
+pub(crate) use coracle_server::internal::system_clock as now;
 
 /// The time until which a lease is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use coracle_machines::store::{Answer, Query};
 use coracle_server::Session;
+use coracle_server::internal::SessionInternals;
 
 use super::{StoreError, ask};
 

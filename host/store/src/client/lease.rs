@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use coracle_machines::Refusal;
 use coracle_machines::store::LeaseId;
+use coracle_server::internal::SessionInternals;
 
 use super::clock::now;
 use super::{Client, StoreError, Until, complete, operations};

@@ -68,7 +68,7 @@ impl Reader<'_> {
     ) -> Result<T, StoreError> {
         match self {
             Self::Store(store, _) => {
-                Ok(take(store.query(query)).ok_or_else(coracle_server::unknown_answer)?)
+                Ok(take(store.query(query)).ok_or_else(coracle_server::internal::unknown_answer)?)
             }
             Self::Session(client) => client.ask(query, take),
         }

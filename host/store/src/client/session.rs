@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use coracle::{EntryId, Epoch, Server};
 use coracle_machines::store::{Answer, LeaseId, Query, Response};
-use coracle_server::{InEpoch, Session};
+use coracle_server::Session;
+use coracle_server::internal::{InEpoch, SessionInternals};
 use serde::Serialize;
 
 use super::transport::{CommandError, Committed, Renewal, Request, Transport};

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use coracle::Epoch;
 use coracle_machines::store::{Answer, Became, Changed, Cursor, Query};
+use coracle_server::internal::SessionInternals;
 use coracle_server::{Failure, Session};
 
 use super::{Client, Fallback, Progress, StoreError, another, ask, value};

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use coracle::Version;
-use coracle::{Condition, NodeId, Part, PeerStatus, ProgressStatus, RoleName, Status};
-use coracle_server::address::place;
-use coracle_server::outdated;
-use coracle_server::{Cause, Diagnosis, Refusals, Report, Versions, Warning, accepted_keys};
+use coracle::{Condition, NodeId, Part, PeerStatus, ProgressStatus, RoleName, Status, Version};
+use coracle_server::internal::address::place;
+use coracle_server::internal::{
+    CauseInternals, Diagnosis, Refusals, WarningInternals, accepted_keys, outdated,
+};
+use coracle_server::{Cause, Report, Versions, Warning};
 
 use super::{Health, Member, Problem};
 use crate::{StoreError, Usage};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use coracle::{Epoch, Status};
-use coracle_server::Diagnosis;
+use coracle_server::internal::Diagnosis;
 
 use super::Problem;
 use super::judge::Observed;

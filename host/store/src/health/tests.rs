@@ -2,7 +2,7 @@ use coracle::{
     Condition, Counters, EntryId, Epoch, Incarnation, Index, Limits, LogSize, MemberId, NodeId,
     PeerStatus, ProgressStatus, Sizes, Term, Ticks, Upgrade, Version,
 };
-use coracle_server::address::{encode, loopback};
+use coracle_server::internal::address::{encode, loopback};
 
 use super::*;
 

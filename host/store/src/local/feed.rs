@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use coracle::Epoch;
 use coracle_machines::store::Cursor;
+use coracle_server::internal::HandleInternals;
 use coracle_server::{Failure, Handle, Pending};
 
 use super::backlog::{Backlog, Entry};

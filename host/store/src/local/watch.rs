@@ -8,6 +8,7 @@ use std::time::Duration;
 use coracle::Epoch;
 use coracle_machines::Refusal;
 use coracle_machines::store::{Cursor, MAX_KEY_BYTES};
+use coracle_server::internal::HandleInternals;
 
 use super::feed::{Feed, Subscription};
 use super::inbox::Inbox;

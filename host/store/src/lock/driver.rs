@@ -6,6 +6,7 @@ use std::{fmt, mem};
 
 use coracle::Epoch;
 use coracle_server::Session;
+use coracle_server::internal::SessionInternals;
 
 use super::exchange::Exchange;
 use super::state::State;
@@ -96,7 +97,7 @@ impl Driver {
     /// The epoch of the cluster that last answered a query. The driver has its own session, so this
     /// may differ from the [epoch](crate::Client::epoch) of the client that created it.
     #[must_use]
-    pub const fn epoch(&self) -> Option<Epoch> {
+    pub fn epoch(&self) -> Option<Epoch> {
         self.client.session.query_epoch()
     }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use coracle::{Epoch, Status};
 use coracle_machines::store::{Answer, Query};
 use coracle_server::Session;
+use coracle_server::internal::SessionInternals;
 
 use super::{Ask, Contender, Question, Reply, Trouble, agreed_date};
 use crate::StoreError;
@@ -69,8 +70,8 @@ impl Exchange {
                     Ok((reader.ask(&query, |answer| Some(encode(&answer)))?, reader.epoch()))
                 });
                 (*answer, epoch) = read.await?;
-                let answer =
-                    postcard::from_bytes(answer).map_err(|_| coracle_server::unknown_answer())?;
+                let answer = postcard::from_bytes(answer)
+                    .map_err(|_| coracle_server::internal::unknown_answer())?;
                 Ok(Reply::Answered(epoch, answer))
             }
             Ask::Status => {

@@ -1,7 +1,8 @@
 //! The keys of a lock: its places in line, and the marker that opens all locks.
 
 use coracle::Epoch;
-use coracle_machines::store::{LOCK_MARKER, LOCK_PREFIX};
+use coracle_machines::internal::LOCK_MARKER;
+use coracle_machines::store::LOCK_PREFIX;
 
 /// The maximum length of a lock's name and of a place's description, in bytes.
 const MAX_BYTES: usize = 128;

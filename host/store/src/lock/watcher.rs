@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use coracle::Epoch;
 use coracle_machines::store::{Answer, Cursor, Query};
-use coracle_server::{Courier, Delivery, Session};
+use coracle_server::Session;
+use coracle_server::internal::{Courier, Delivery};
 
 use super::posts::Posts;
 use super::state::State;

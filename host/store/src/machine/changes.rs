@@ -2,12 +2,11 @@
 
 use std::{ops::Bound, sync::Arc};
 
-use coracle_machines::{
-    Refusal,
-    store::{
-        Capacity, Condition, Expected, LOCK_MARKER, LeaseId, Life, List, MAX_DELETIONS,
-        MAX_ENDINGS, MAX_LEASE_KEYS, MAX_LEASES, Operation, Value, deadline, is_lock_key,
-    },
+use coracle_machines::Refusal;
+use coracle_machines::internal::{LOCK_MARKER, deadline, is_lock_key};
+use coracle_machines::store::{
+    Capacity, Condition, Expected, LeaseId, Life, List, MAX_DELETIONS, MAX_ENDINGS, MAX_LEASE_KEYS,
+    MAX_LEASES, Operation, Value,
 };
 
 use super::{

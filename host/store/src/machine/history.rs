@@ -5,7 +5,8 @@ mod timeline;
 
 use std::num::NonZeroU32;
 
-use coracle_machines::store::{Capacity, Cursor, is_listed};
+use coracle_machines::internal::is_listed;
+use coracle_machines::store::{Capacity, Cursor};
 
 use super::{map::Bytes, records::Record, steps::step};
 use crate::numbers::DISTANT;

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coracle::Time;
-use coracle_machines::store::{KEY_OVERHEAD, LeaseId, lease_limit};
+use coracle_machines::internal::lease_limit;
+use coracle_machines::store::{KEY_OVERHEAD, LeaseId};
 
 use super::map::{Bytes, Map};
 

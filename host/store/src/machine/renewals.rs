@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coracle::{Term, Time};
-use coracle_machines::store::{LeaseId, Takeover};
+use coracle_machines::internal::Takeover;
+use coracle_machines::store::LeaseId;
 
 use super::records::Terms;
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use coracle::message::{Answer, Message, Reply};
+use coracle::internal::message::{Answer, Message, Reply};
 use coracle_machines::store::MAX_VALUE_BYTES;
-use coracle_server::decode_token;
-use coracle_server::limits::{COMMAND_BYTES, SHORT_BYTES};
+use coracle_server::internal::decode_token;
+use coracle_server::internal::limits::{COMMAND_BYTES, SHORT_BYTES};
 use coracle_store::internal::direct;
 use coracle_store::{
     Applied, Change, Client, EventKind, Refusal, STANDARD_CAPACITY, Store, StoreError,

@@ -17,7 +17,7 @@ use cluster::{Cluster, client};
 use coracle_kit::built;
 use coracle_machines::Number;
 use coracle_server::Server;
-use coracle_server::address::loopback;
+use coracle_server::internal::address::loopback;
 use coracle_store::internal::{health, lease_index};
 use coracle_store::{
     Change, Content, Cursor, EventKind, STANDARD_CAPACITY, Store, StoreError, Watch,

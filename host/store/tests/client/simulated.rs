@@ -26,7 +26,7 @@ mod world;
 use std::time::Duration;
 
 use coracle_kit::nodes as kit;
-use coracle_server::Transport;
+use coracle_server::internal::Transport;
 use coracle_store::lock::{Driver, LockOptions, LockStatus};
 use coracle_store::{Change, EventKind, Store};
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use coracle_devices::chance::Chance;
 use coracle_server::database::{Batch, Bookmark, Database, Import, Result};
-use coracle_server::service::convert;
+use coracle_server::internal::{BatchInternals, ImportInternals, convert};
 
 pub struct Journal<D: Database> {
     records: Vec<Record<D>>,

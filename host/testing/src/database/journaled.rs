@@ -5,7 +5,8 @@ use std::path::Path;
 use std::sync::Mutex;
 
 use coracle_server::database::{Batch, Bookmark, Database, Export, Import, Result};
-use coracle_server::service::{convert, digest};
+use coracle_server::internal::{BatchInternals, ImportInternals, convert};
+use coracle_server::service::digest;
 
 use super::journal::Record;
 use super::reference::{Reference, rows_digest};

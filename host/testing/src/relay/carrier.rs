@@ -11,10 +11,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use coracle::message::Message;
-use coracle::wire::decode;
-use coracle_server::address::place;
-use coracle_server::{FastChecksum, enlarge_buffers};
+use coracle::internal::message::Message;
+use coracle::internal::wire::decode;
+use coracle_server::internal::address::place;
+use coracle_server::internal::{FastChecksum, enlarge_buffers};
 use mio::net::UdpSocket;
 use mio::{Events, Interest, Poll, Token, Waker};
 

@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use coracle_server::{Keyring, Session, servers_on};
+use coracle_server::internal::servers_on;
+use coracle_server::{Keyring, Session};
 use coracle_store::Client;
 use coracle_store::internal::open_locks;
 

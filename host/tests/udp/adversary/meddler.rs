@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use coracle_testing::tap::{Passed, Tap, Way};
+use coracle_testing::internal::tap::{Passed, Tap, Way};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 

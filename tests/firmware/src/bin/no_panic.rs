@@ -7,11 +7,12 @@
 use core::convert::Infallible;
 use core::hint::black_box;
 
+use coracle::internal::wire;
 use coracle::{
     Array, Change, Checksum, Client, ClientOptions, ClusterId, Contents, EntryId, Event, Full,
     HardState, Index, Node, NodeId, Options, Output, Persisted, Place, Platform, Raft, Receipt,
     SaveOutcome, Saved, Saving, Server, Sink, Snapshot, SnapshotName, Staging, Storage, Ticks,
-    Timing, VolatileSnapshots, Write, wire,
+    Timing, VolatileSnapshots, Write,
 };
 use coracle_firmware::board::stop;
 use coracle_firmware::random::Random;

@@ -2,11 +2,10 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use coracle::internal::Upcoming;
 use coracle::{
     ClusterId, EntryId, Epoch, HardState, Incarnation, Index, LogSize, Member, MemberId, Members,
     NodeId, Place, SaveOutcome, Saving, Sink, Sizes, Snapshot, SnapshotName, Staging, Storage,
-    Summary, Term, Write, encode_members,
+    Summary, Term, Upcoming, Write, encode_members,
 };
 use coracle_flash::{Flash, FlashError, Identity, Layout};
 use embedded_storage::nor_flash::NorFlash;

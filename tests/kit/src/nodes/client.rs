@@ -1,7 +1,7 @@
 //! Clients of a cluster, reduced to single datagrams so that a test controls every copy.
 
-use coracle::message::{Answer, Message, Reply, Request, Want};
-use coracle::wire::{self, ClientRoute, Header, Route};
+use coracle::internal::message::{Answer, Message, Reply, Request, Want};
+use coracle::internal::wire::{self, ClientRoute, Header, Route};
 use coracle::{Checksum, ClientId, SessionId};
 
 use super::cluster::{ClusterOf, FirstState, HEARTBEAT};

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Debug;
 
+use coracle::internal::RaftInternals;
 use coracle::{
     Array, Checksum, ClusterId, Destination, EntryId, Event, Index, MemberId, Node, NodeError,
     NodeId, Options, Platform, Raft, RoleName, Saved, StateMachine, Storage, Ticks, Timing,

@@ -1,8 +1,9 @@
 //! Three bare `Raft`s on a network without delay, for tests that handle every output themselves.
 
+use coracle::internal::{NarrowPath, RaftInternals};
 use coracle::{
-    Buffers, Checksum, ClusterId, Head, NarrowPath, NodeId, Options, Output, Raft, Reads, Receipt,
-    Received, RoleName, Seal, Slot, Summary, Ticks, Timing,
+    Buffers, Checksum, ClusterId, Head, NodeId, Options, Output, Raft, Reads, Receipt, Received,
+    RoleName, Seal, Slot, Summary, Ticks, Timing,
 };
 
 use super::network::{CALM, Network, Packet};

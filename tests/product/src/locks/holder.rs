@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use coracle_devices::network::Address;
 use coracle_devices::queue::Micros;
+use coracle_server::internal::SessionInternals;
 use coracle_store::Client;
 use coracle_store::lock::{Held, LockOptions, LockStatus, Watcher};
 use coracle_world::clock::micros;

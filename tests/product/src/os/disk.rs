@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use coracle::{EntryId, StateMachine};
 use coracle_disk::{Directory, DiskError, Files};
-use coracle_server::{Failure, Recovery, Restore};
+use coracle_server::internal::{Recovery, RestoreInternals};
+use coracle_server::{Failure, Restore};
 
 use super::kernel::kernel;
 

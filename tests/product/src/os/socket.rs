@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coracle::Server;
-use coracle_server::{Endpoint, Keyring, Session, Transport};
+use coracle_server::internal::{Endpoint, SessionInternals, Transport};
+use coracle_server::{Keyring, Session};
 
 use super::kernel::{WaitQueue, is_dead, kernel};
 use super::trace;

@@ -10,11 +10,11 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use coracle::{EntryId, ProposeError, Ticks};
-use coracle_server::own_loop::TimeScale;
-use coracle_server::{
-    End, Endpoint, Filter, Handle, HostNode, Inbox, Member, Outbox, Server, Staleness,
-    ThreadMachine, Traffic, Way,
+use coracle_server::internal::{
+    Endpoint, Filter, HostNode, Inbox, Member, Outbox, ServerInternals, Staleness, StepsInternals,
+    ThreadMachine, TimeScale, Traffic, Way,
 };
+use coracle_server::{End, Handle, Server};
 
 use super::kernel::{WaitQueue, is_dead, kernel};
 use super::{Instant, UdpSocket};
@@ -91,29 +91,12 @@ impl<M: ThreadMachine> Steps<M> {
         self.member.node()
     }
 
-    pub const fn traffic(&self) -> &Traffic {
-        &self.traffic
-    }
-
-    pub fn staleness(&self) -> &Staleness {
-        self.member.staleness()
-    }
-
     pub fn run(&mut self) -> io::Result<End> {
         loop {
             if let Some(end) = self.turn()? {
                 return Ok(end);
             }
         }
-    }
-
-    pub fn set_speed(&mut self, ticks_per_millisecond: u32) {
-        let real = self.port.real_time();
-        self.port.scale.set_speed(real, ticks_per_millisecond);
-    }
-
-    pub fn propose(&mut self, command: &M::Command<'_>) -> Result<EntryId, ProposeError> {
-        self.member.propose(self.port.now(), command)
     }
 
     pub fn turn(&mut self) -> io::Result<Option<End>> {
@@ -164,6 +147,29 @@ impl<M: ThreadMachine> Steps<M> {
             (is_woken || self.port.socket.has_datagrams()).then_some(())
         });
         Ok(())
+    }
+}
+
+impl<M: ThreadMachine> StepsInternals<M> for Steps<M> {
+    fn propose(&mut self, command: &M::Command<'_>) -> Result<EntryId, ProposeError> {
+        self.member.propose(self.port.now(), command)
+    }
+
+    fn set_speed(&mut self, ticks_per_millisecond: u32) {
+        let real = self.port.real_time();
+        self.port.scale.set_speed(real, ticks_per_millisecond);
+    }
+
+    fn set_wall_clock(&mut self, clock: fn() -> std::time::SystemTime) {
+        self.member.set_wall_clock(clock);
+    }
+
+    fn staleness(&self) -> &Staleness {
+        self.member.staleness()
+    }
+
+    fn traffic(&self) -> &Traffic {
+        &self.traffic
     }
 }
 

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use coracle::Member;
 use coracle_devices::network::NODES;
-use coracle_server::address::encode;
+use coracle_server::internal::address::encode;
 
 use super::Run;
 use crate::excuses;

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use coracle::{Condition, Epoch, NodeId};
-use coracle_server::address::encode;
+use coracle_server::internal::address::encode;
 
 use super::{FIRST_KEY, Run, SecondCluster};
 use crate::excuses;

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use coracle::{Change, NodeId, Part};
 use coracle_devices::network::{NODES, Partition};
-use coracle_server::address::encode;
+use coracle_server::internal::address::encode;
 
 use super::Run;
 use coracle_world::{Entry, Spec};

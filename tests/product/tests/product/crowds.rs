@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use coracle_product::{Sim, Spec};
+use coracle_server::internal::HandleInternals;
 
 use crate::{SECOND, set, until_leader};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use coracle::{Condition, Key, RoleName, Ticks, Timing};
 use coracle_product::{Entry, Exit, Sim, Spec};
 use coracle_server::Keyring;
-use coracle_server::address::encode;
+use coracle_server::internal::address::encode;
 use coracle_store::Change;
 
 use crate::{

@@ -5,6 +5,7 @@ use std::time::Duration;
 use coracle::{Condition, NodeId, Ticks};
 use coracle_product::{Sim, Spec};
 use coracle_server::Cause;
+use coracle_server::internal::CauseInternals;
 use coracle_store::{Change, Client};
 
 use crate::{

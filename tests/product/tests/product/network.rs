@@ -6,6 +6,7 @@ use coracle::Key;
 use coracle_devices::network::{LinkConditions, Partition};
 use coracle_devices::queue::Micros;
 use coracle_product::{FAIR, Load, Sim, Spec, Trace};
+use coracle_server::internal::HandleInternals;
 use coracle_server::{Failure, Keyring};
 use coracle_store::{Change, Client, StoreError};
 

@@ -6,8 +6,9 @@ use coracle::{Change, Index, NodeId, Part, RoleName, Sizes};
 use coracle_devices::network::Partition;
 use coracle_product::{Entry, Exit, Program, Sim, Spec};
 use coracle_server::Failure;
-use coracle_server::address::encode;
-use coracle_server::limits::DATAGRAM_BYTES;
+use coracle_server::internal::SessionInternals;
+use coracle_server::internal::address::encode;
+use coracle_server::internal::limits::DATAGRAM_BYTES;
 
 use crate::{join, set, trio, until_leader, until_logged, until_settled, until_voters};
 

@@ -7,6 +7,7 @@ use coracle::{Condition, NodeId};
 use coracle_machines::Number;
 use coracle_product::{Entry, Launcher, Sim, Spec};
 use coracle_server::Server;
+use coracle_server::internal::HandleInternals;
 use coracle_store::internal::StoreSettings as _;
 use coracle_store::internal::health::{self, Severity};
 use coracle_store::{Change, STANDARD_CAPACITY, Store};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coracle::TableLimits;
 use coracle_product::{Sim, Spec, Trace};
-use coracle_server::{Submission, Submitted};
+use coracle_server::internal::{HandleInternals, Submission, Submitted};
 use coracle_store::Change;
 use coracle_store::internal::{direct, mvcc};
 

@@ -3,6 +3,7 @@
 use coracle::{Change, Counters, NodeId, Ticks, Timing};
 use coracle_devices::network::LinkConditions;
 use coracle_product::{Entry, Exit, FAIR, Load, Sim, Spec};
+use coracle_server::internal::HandleInternals;
 
 use crate::{SECOND, status, until_leader, until_logged, until_settled};
 

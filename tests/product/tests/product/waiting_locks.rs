@@ -9,6 +9,7 @@ use coracle::{Key, NodeId, Ticks, Timing};
 use coracle_devices::network::Address;
 use coracle_product::{Sim, Spec};
 use coracle_server::Keyring;
+use coracle_server::internal::SessionInternals;
 use coracle_store::Client;
 use coracle_store::lock::{LockOptions, LockStatus};
 use coracle_world::net::Sent;

@@ -2,6 +2,7 @@
 
 use coracle::{Address, Condition, Key, NodeId};
 use coracle_product::{Entry, Sim, Spec};
+use coracle_server::internal::CauseInternals;
 use coracle_server::{Cause, Keyring};
 
 use crate::{

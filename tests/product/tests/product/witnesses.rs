@@ -2,7 +2,7 @@
 
 use coracle::{Key, NodeId};
 use coracle_product::{Entry, Exit, Program, Sim, Spec};
-use coracle_server::address::encode;
+use coracle_server::internal::address::encode;
 use coracle_server::{Cause, Keyring};
 use coracle_store::{Change, Client, Cursor, StoreError};
 

@@ -1,7 +1,8 @@
 //! A leader, node 2, whose follower, node 3, lacks compacted entries.
 
-use coracle::message::Message;
-use coracle::{Checksum, Member, Memory, NodeId, Options, wire};
+use coracle::internal::message::Message;
+use coracle::internal::{RaftInternals, wire};
+use coracle::{Checksum, Member, Memory, NodeId, Options};
 
 use super::{
     Bench, DATAGRAM_BYTES, HEARTBEAT, Large, ONE, THREE, TWO, chunk_taken, entries, matched,

@@ -3,14 +3,12 @@
 
 use core::ops::{Deref, DerefMut};
 
-use coracle::Checksum;
-use coracle::message::Message;
-use coracle::wire::{self, Header, Introduction, Route};
+use coracle::internal::message::Message;
+use coracle::internal::wire::{self, Header, Introduction, Route};
 use coracle::{
-    EntryId, Epoch, HardState, Index, LogSize, MemberId, Memory, NodeId, Options, Raft, RoleName,
-    Saved, Seal, Term, Ticks,
+    Checksum, EntryId, Epoch, HardState, Index, LogSize, Member, MemberId, Members, Memory, NodeId,
+    Options, Raft, RoleName, Saved, Seal, Term, Ticks,
 };
-use coracle::{Member, Members};
 
 use super::driver::{Driver, Node};
 use super::run::configuration;

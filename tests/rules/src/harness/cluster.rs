@@ -1,12 +1,13 @@
 //! Complete members and their clients.
 
-use coracle::message::{Admin, AdminAnswer, Answer, Message, Refusal, Reply, Request, Want};
-use coracle::wire::{self, ClientRoute, Header, Introduction, Route};
+use coracle::internal::StatusInternals;
+use coracle::internal::message::{Answer, Message, Reply, Request, Want};
+use coracle::internal::wire::{self, ClientRoute, Header, Introduction, Route};
 use coracle::{
-    BadSnapshot, ChangeError, Checksum, ClientId, Destination, EntryId, Epoch, Event,
-    FoundAloneError, Full, Index, Members, Node, NodeId, PeerPage, PeerStatus, Platform, Raft,
-    RoleName, SessionId, Sink, Source, StateMachine, Status, Term, Ticks, TransferError,
-    WITNESS_RECORD, Witness, WitnessEvent,
+    Admin, AdminAnswer, BadSnapshot, ChangeError, Checksum, ClientId, Destination, EntryId, Epoch,
+    Event, FoundAloneError, Full, Index, Members, Node, NodeId, PeerPage, PeerStatus, Platform,
+    Raft, Refusal, RoleName, SessionId, Sink, Source, StateMachine, Status, Term, Ticks,
+    TransferError, WITNESS_RECORD, Witness, WitnessEvent,
 };
 
 pub use super::medium::{Broken, Medium, Mode};

@@ -1,5 +1,6 @@
 //! One node with its storage, applied commands and reads, driven as an embedder would.
 
+use coracle::internal::RaftInternals;
 use coracle::{
     BadSnapshot, Checksum, Dropped, EntryId, HardState, Head, Index, Memory, NodeId, Output, Raft,
     ReadId, Reads, Receipt, Received, Summary, Ticks, Violation, Write,

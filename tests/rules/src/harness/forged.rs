@@ -1,7 +1,7 @@
 //! A snapshot as a leader would send it. It is encoded independently, because its bytes are a
 //! format.
 
-use coracle::message::{Chunk, Message};
+use coracle::internal::message::{Chunk, Message};
 use coracle::{EntryId, Epoch, Index, Member, SnapshotName, Term};
 
 use super::run::configuration;

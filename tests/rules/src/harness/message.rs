@@ -1,6 +1,6 @@
 //! Constructors for test messages.
 
-use coracle::message::{
+use coracle::internal::message::{
     Append, AppendOutcome, AppendReply, ChunkOutcome, ChunkReply, Message, TimeoutNow, VoteReply,
     VoteRequest,
 };

@@ -1,10 +1,11 @@
 //! A few nodes and their network: a queue that can lose, delay or duplicate datagrams, and links
 //! that can be cut.
 
-use coracle::Checksum;
-use coracle::message::Message;
+use coracle::internal::message::Message;
+use coracle::internal::wire;
 use coracle::{
-    EntryId, HardState, Index, Members, NodeId, Options, Raft, RoleName, Saved, Term, Ticks, wire,
+    Checksum, EntryId, HardState, Index, Members, NodeId, Options, Raft, RoleName, Saved, Term,
+    Ticks,
 };
 
 use super::driver::Driver;

@@ -1,13 +1,11 @@
 //! The datagrams that a node has sent, decoded with the core's decoder.
 
-use coracle::Checksum;
-use coracle::Members;
-use coracle::NodeId;
-use coracle::message::{
+use coracle::internal::message::{
     Append, AppendReply, BootReply, Chunk, ChunkReply, Hello, HelloReply, Message, ReadReply,
     ReadRequest, TimeoutNow, VoteReply, VoteRequest,
 };
-use coracle::wire::{self, Header};
+use coracle::internal::wire::{self, Header};
+use coracle::{Checksum, Members, NodeId};
 
 use super::DATAGRAM;
 

@@ -1,6 +1,6 @@
 //! Invariants 6 and 14: checks datagrams and recovered state against the disk.
 
-use coracle::message::{AppendOutcome, AppendReply, Message, TimeoutNow};
+use coracle::internal::message::{AppendOutcome, AppendReply, Message, TimeoutNow};
 use coracle::{EntryId, HardState, Index, MemberId, Term};
 
 use super::{Chronicle, Life, Scene, Verdict, View, ensure};
@@ -67,7 +67,7 @@ impl Chronicle {
                     format!("{} appends in term {}, which it does not lead", me.id, append.term)
                 })
             }
-            Message::Chunk(coracle::message::Chunk { term, .. })
+            Message::Chunk(coracle::internal::message::Chunk { term, .. })
             | Message::TimeoutNow(TimeoutNow { term }) => {
                 sent.has_term(*term)?;
                 ensure(1, self.leader(epoch, *term) == Some(me), || {

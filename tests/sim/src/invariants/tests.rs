@@ -1,6 +1,8 @@
 //! Tests that each check rejects its violation; otherwise it would prove nothing.
 
-use coracle::message::{AppendOutcome, AppendReply, BootReply, Message, VoteReply, VoteRequest};
+use coracle::internal::message::{
+    AppendOutcome, AppendReply, BootReply, Message, VoteReply, VoteRequest,
+};
 use coracle::{EntryId, Epoch, HardState, Incarnation, Index, MemberId, NodeId, RoleName, Term};
 
 use super::*;

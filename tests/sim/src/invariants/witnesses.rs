@@ -1,6 +1,6 @@
 //! Checks for witnesses, which vote but keep no log: parts of invariants 1, 2, 5, 6 and 7.
 
-use coracle::message::{AppendReply, Message};
+use coracle::internal::message::{AppendReply, Message};
 use coracle::{EntryId, Epoch, Index, RoleName};
 
 use super::{Annals, Chronicle, Scene, Sent, Verdict, View, annals, ensure};

@@ -1,12 +1,12 @@
 //! Emulates a host that reassembles long commands: every other command grows as it arrives.
 
-use coracle::message::{Message, Want};
-use coracle::wire::{self, Header, Route};
+use coracle::internal::NodeInternals;
+use coracle::internal::message::{Message, Want};
+use coracle::internal::wire::{self, Header, Route};
 use coracle::{Checksum, ClientRequest, Dropped, Node};
 
 use super::{MEMBERS, Sim};
-use crate::machine::encode_command;
-use crate::machine::{Command, long_padding};
+use crate::machine::{Command, encode_command, long_padding};
 use crate::network::Address;
 
 pub fn receive<const SESSIONS: usize, const PENDING: usize>(

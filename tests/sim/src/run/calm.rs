@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::mem;
 
+use coracle::internal::RaftInternals;
 use coracle::{Condition, EntryKind, Epoch, Index, RoleName, Term};
 
 use super::{Event, Outcome, Run, outgrow, rollback};

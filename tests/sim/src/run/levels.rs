@@ -1,8 +1,8 @@
 //! Runs with cluster time: checks the machines' events against the simulator's clock, and upgrades
 //! programs one by one.
 
-use coracle::message::{Message, Request, Want};
-use coracle::wire::decode;
+use coracle::internal::message::{Message, Request, Want};
+use coracle::internal::wire::decode;
 use coracle::{Checksum, Entry, Index, RoleName};
 
 use super::Run;
@@ -234,11 +234,11 @@ fn command_level(entry: &Entry<'_>) -> u8 {
     match (entry.level, entry.data) {
         // In a first part, the level follows the total length, which is a varint.
         #[cfg(feature = "alloc")]
-        (coracle::LONG_LEVEL, [0, 0, rest @ ..]) => {
+        (coracle::internal::LONG_LEVEL, [0, 0, rest @ ..]) => {
             rest.iter().skip_while(|byte| **byte >= 0x80).nth(1).copied().unwrap_or(0)
         }
         #[cfg(feature = "alloc")]
-        (coracle::LONG_LEVEL, _) => 0,
+        (coracle::internal::LONG_LEVEL, _) => 0,
         (level, _) => level,
     }
 }

@@ -1,8 +1,8 @@
 //! The lemma behind leases (invariant 21): while a leader would answer a read from its lease, a quorum of its
 //! voters helps to elect no other node, whatever their options are and however often they restart.
 
-use coracle::message::Message;
-use coracle::wire::decode;
+use coracle::internal::message::Message;
+use coracle::internal::wire::decode;
 use coracle::{Checksum, MemberId, RoleName};
 
 use super::Run;

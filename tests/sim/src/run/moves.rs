@@ -1,6 +1,7 @@
 //! How hosts handle members that change address.
 
-use coracle::{Checksum, RoleName, wire};
+use coracle::internal::wire;
+use coracle::{Checksum, RoleName};
 
 use super::{Event, Run};
 use crate::invariants::Verdict;

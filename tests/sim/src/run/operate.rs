@@ -2,6 +2,7 @@
 //! remaining members would have a quorum. Its requests may still be refused, interrupted by a
 //! crash, or undone by a new leader.
 
+use coracle::internal::RaftInternals;
 use coracle::{
     Address as MemberAddress, Change, ChangeError, Epoch, Incarnation, Index, MemberId, NodeId,
     Part,

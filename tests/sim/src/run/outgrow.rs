@@ -2,6 +2,7 @@
 //! are started with their original options while a leader reaches them. They must join it, not form
 //! a second cluster (invariant 2).
 
+use coracle::internal::RaftInternals;
 use coracle::{Address, Change, Part};
 
 use super::{Event, Run};

@@ -2,6 +2,7 @@
 //! with or without witnesses (invariant 12, without exceptions).
 
 use coracle::Index;
+use coracle::internal::RaftInternals;
 
 use super::{Event, Run};
 use crate::excuses;

@@ -1,7 +1,7 @@
 //! A node's steps: ticks, datagrams and polls. Every invariant is checked after each.
 
-use coracle::message::{Answer, Message, Reply};
-use coracle::wire::{Introduction, Route, decode, encode};
+use coracle::internal::message::{Answer, Message, Reply};
+use coracle::internal::wire::{Introduction, Route, decode, encode};
 use coracle::{
     Checksum, Destination, EntryId, EntryKind, Index, MemberId, NodeError, NodeId, Part, RoleName,
     Seal, Term, Ticks, Violation as Broken,

@@ -1,6 +1,7 @@
 //! Fault injection: phases, crashes, pauses, clocks and disks.
 
 use coracle::Part;
+use coracle::internal::RaftInternals;
 
 use super::{Event, Run, Trace};
 use crate::clock::{FINE, TRUE_RATE};

@@ -1,14 +1,14 @@
 //! One turn of a host's loop: tick the node, hand it each datagram, and poll it until idle. The
 //! process may be suspended between any two steps, and resumes there.
 
+use coracle::internal::RaftInternals;
 use coracle::{Index, RoleName};
 
 use super::Run;
 use super::step::Going;
 use crate::chance::mix;
 use crate::dimensions::Telling;
-use crate::host::Host;
-use crate::host::Next;
+use crate::host::{Host, Next};
 use crate::invariants::{Verdict, ensure};
 use crate::queue::Micros;
 

@@ -1,7 +1,8 @@
 //! Runs with voters that keep no log: what their leaders may show them, and which disks the others can spare.
 
-use coracle::message::Message;
-use coracle::wire::decode;
+use coracle::internal::RaftInternals;
+use coracle::internal::message::Message;
+use coracle::internal::wire::decode;
 use coracle::{Checksum, EntryId, MemberId, Part};
 
 use super::Run;

@@ -1,7 +1,7 @@
 //! The short labels of arrows in a picture.
 
-use coracle::message::{Answer, Append, AppendOutcome, Message, VoteReply};
-use coracle::wire::decode;
+use coracle::internal::message::{Answer, Append, AppendOutcome, Message, VoteReply};
+use coracle::internal::wire::decode;
 use coracle::{Checksum, Index};
 
 use super::text;

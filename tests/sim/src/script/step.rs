@@ -1,8 +1,8 @@
 //! One step of one node: a tick or a datagram, and all resulting work. Every invariant is checked
 //! after each.
 
-use coracle::message::Message;
-use coracle::wire::{Introduction, Route, decode};
+use coracle::internal::message::Message;
+use coracle::internal::wire::{Introduction, Route, decode};
 use coracle::{Checksum, Destination, MemberId, NodeError, Reads, Ticks};
 
 use super::film::Change;

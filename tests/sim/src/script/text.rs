@@ -2,12 +2,11 @@
 
 use std::fmt::Write as _;
 
-use coracle::message::{
-    AdminAnswer, Answer, Append, AppendOutcome, Message, Refusal, Standing, VoteReply, VoteRequest,
-    Want,
+use coracle::internal::message::{
+    Answer, Append, AppendOutcome, Message, Standing, VoteReply, VoteRequest, Want,
 };
-use coracle::wire::decode;
-use coracle::{Checksum, EntryId, Member, NodeId, Part};
+use coracle::internal::wire::decode;
+use coracle::{AdminAnswer, Checksum, EntryId, Member, NodeId, Part, Refusal};
 
 use crate::entries::walk;
 use crate::network::Address;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use coracle::message::{Admin, Message, Request, Want};
-use coracle::wire::{ClientRoute, Header, Route, client_of, decode, encode};
-use coracle::{Change, Checksum, ClientId, ClusterId, Epoch, NodeId};
+use coracle::internal::message::{Message, Request, Want};
+use coracle::internal::wire::{ClientRoute, Header, Route, client_of, decode, encode};
+use coracle::{Admin, Change, Checksum, ClientId, ClusterId, Epoch, NodeId};
 
 use crate::chance::Chance;
 use crate::invariants::{Verdict, ensure};

@@ -1,6 +1,7 @@
 //! How long a cluster with a host's default timing takes on slow links: to form, to replace a killed
 //! leader, and to replace the lost node by a blank one.
 
+use coracle::internal::RaftInternals;
 use coracle::{Part, RoleName};
 
 use super::{Arrival, COMMAND_BYTES, Event, Member, Model, NODES, Plan, TIMING, WAY, member};

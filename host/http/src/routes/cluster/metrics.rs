@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use coracle::{Condition, Gauge, PeerStatus, ProgressStatus, RoleName, Status};
-use coracle_server::{Counted, Refusals, Report, Versions, Warning, accepted_keys};
+use coracle_server::internal::{Counted, Refusals, accepted_keys};
+use coracle_server::{Report, Versions, Warning};
 
 use super::contents::Contents;
 use super::counters::help;

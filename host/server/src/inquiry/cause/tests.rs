@@ -3,7 +3,7 @@ use coracle::{
 };
 
 use super::*;
-use crate::address::{encode, loopback};
+use crate::addressing::{encode, loopback};
 
 /// Two servers and the witness 3. All have ten entries, and none knows a leader.
 struct Trio {

@@ -3,7 +3,7 @@
 use coracle::{Condition, EntryId, Member, NodeId, Part, Status};
 
 use super::Cause;
-use crate::address::place;
+use crate::addressing::place;
 
 /// The verdict on a member, or on another node that has answered.
 pub struct Verdict {

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use coracle::{NodeId, RoleName, StateMachine, Ticks};
 
 use super::{Contact, Contacts};
-use crate::address::roster::Roster;
+use crate::addressing::roster::Roster;
 use crate::platform::HostNode;
 use crate::storage::{Peers, peers};
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use coracle::{Epoch, NodeId, Ticks};
 
-use crate::address::address_among;
+use crate::addressing::address_among;
 use crate::inquiry::{Inquiries, Task};
 use crate::member::maintenance::joining::resolve_servers;
 use crate::member::maintenance::other_cluster::is_foreign;

@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
+use coracle::internal::NodeInternals;
 use coracle::{Epoch, Index, NodeId, RoleName, StateMachine, Ticks};
 use log::{error, warn};
 

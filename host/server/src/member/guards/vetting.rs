@@ -5,8 +5,8 @@
 
 use std::net::SocketAddr;
 
-use coracle::message::Message;
-use coracle::wire::{self, Header, Route};
+use coracle::internal::message::Message;
+use coracle::internal::wire::{self, Header, Route};
 use coracle::{MemberId, RoleName, StateMachine, Ticks};
 use log::warn;
 

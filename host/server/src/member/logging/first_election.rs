@@ -5,6 +5,7 @@
 
 use std::mem;
 
+use coracle::internal::RaftInternals;
 use coracle::{RoleName, StateMachine, Ticks, Timing};
 use log::info;
 

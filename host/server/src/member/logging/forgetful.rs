@@ -1,10 +1,11 @@
 //! Warns of nodes that were restarted without their storage. Their data still exists, which no
 //! other message mentions.
 
+use coracle::internal::RaftInternals;
 use coracle::{MemberId, RoleName, StateMachine};
 use log::warn;
 
-use crate::address::roster::Roster;
+use crate::addressing::roster::Roster;
 use crate::platform::HostNode;
 
 /// The latest incarnation of each node that was logged.

@@ -1,10 +1,9 @@
 //! Logs which members are added, changed and removed.
 
-use coracle::message::{Admin, Request, Want};
-use coracle::{Change, Index, Member, MemberId, NodeId, Part, RoleName, StateMachine};
+use coracle::internal::message::{Request, Want};
+use coracle::{Admin, Change, Index, Member, MemberId, NodeId, Part, RoleName, StateMachine};
 use log::{Level, info, log_enabled};
 
-use crate::address;
 use crate::platform::HostNode;
 
 /// The configuration that was last logged. Uncommitted ones are not logged, as they may be undone.
@@ -90,7 +89,7 @@ impl Membership {
             }
             self.is_behind |= is_own && is_newcomer;
             if let Some(what) = news(before, member.part) {
-                let place = address::place(&member.address);
+                let place = crate::addressing::place(&member.address);
                 let place = place.map_or_else(String::new, |it| format!(" at {it}"));
                 told.push((member.member.id, format!("{what}{place}")));
             }

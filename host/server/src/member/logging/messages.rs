@@ -3,8 +3,8 @@
 //! A repeated message is logged again only after a while, with a count. Of a burst, only the first
 //! messages of each second are logged, and the rest are counted.
 
-use coracle::message::{Message, VoteRequest};
-use coracle::wire::decode;
+use coracle::internal::message::{Message, VoteRequest};
+use coracle::internal::wire::decode;
 use coracle::{NodeId, RoleName, StateMachine, Ticks};
 use log::debug;
 

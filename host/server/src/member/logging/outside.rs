@@ -1,9 +1,10 @@
 //! Logs what a node outside any cluster is waiting for.
 
+use coracle::internal::RaftInternals;
 use coracle::{Counters, NodeId, RoleName, StateMachine, Storage, Ticks};
 use log::{info, warn};
 
-use crate::address::roster::Roster;
+use crate::addressing::roster::Roster;
 use crate::platform::HostNode;
 
 /// What a node without a cluster has heard of the others.

@@ -1,6 +1,7 @@
 //! Logs when the path to a follower drops full-size datagrams, and when it recovers.
 
-use coracle::{NarrowPath, StateMachine, Ticks};
+use coracle::internal::{NarrowPath, RaftInternals};
+use coracle::{StateMachine, Ticks};
 use log::{info, warn};
 
 use crate::platform::HostNode;

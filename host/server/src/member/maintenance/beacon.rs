@@ -7,12 +7,12 @@
 
 use std::net::SocketAddr;
 
-use coracle::message::{Message, VoteRequest};
-use coracle::wire::{self, Header, Introduction, Route};
+use coracle::internal::message::{Message, VoteRequest};
+use coracle::internal::wire::{self, Header, Introduction, Route};
 use coracle::{Condition, MemberId, Part, RoleName, StateMachine, Storage, Term, Ticks, Timing};
 
-use crate::address::place;
-use crate::address::roster::Roster;
+use crate::addressing::place;
+use crate::addressing::roster::Roster;
 use crate::datagram::seal::FastChecksum;
 use crate::member::contacts::Contacts;
 use crate::platform::HostNode;

@@ -3,6 +3,7 @@
 //! It is how a node knows that it must keep its entries, if a server that was restored from an earlier
 //! copy is elected without them. Storing it takes two syncs, so that happens in a pause, and seldom.
 
+use coracle::internal::{NodeInternals, RaftInternals};
 use coracle::{Index, StateMachine, Ticks};
 
 use crate::platform::HostNode;

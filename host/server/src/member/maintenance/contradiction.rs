@@ -5,6 +5,7 @@
 
 use std::io;
 
+use coracle::internal::NodeInternals;
 use coracle::{Incarnation, NodeId, StateMachine, Ticks};
 use coracle_disk::{Damage, DiskError, Files};
 

@@ -11,8 +11,8 @@ use coracle::{Epoch, Incarnation, MemberId, RoleName, StateMachine, Ticks};
 use log::warn;
 
 use super::moving::Moving;
-use crate::address::place;
-use crate::address::roster::Roster;
+use crate::addressing::place;
+use crate::addressing::roster::Roster;
 use crate::environment::Network;
 use crate::inquiry::{Inquiries, Task};
 use crate::platform::HostNode;

@@ -4,6 +4,7 @@
 //! commit its first entry, and so cannot serve reads; it hands over to a member with a shorter log. In both cases
 //! it first asks the others for their status.
 
+use coracle::internal::{NodeInternals, RaftInternals};
 use coracle::{Condition, NodeId, Part, RoleName, StateMachine, Status, Storage, Ticks, Timing};
 use log::warn;
 

@@ -6,13 +6,14 @@
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 
+use coracle::internal::RaftInternals;
 use coracle::{
     Change, ChangeError, Index, MemberId, NodeId, RoleName, StateMachine, Storage, Ticks,
 };
 use log::{info, warn};
 
 use super::moving::Moving;
-use crate::address::{encode, reached_from, server_names};
+use crate::addressing::{encode, reached_from, server_names};
 use crate::environment::Network;
 use crate::failure::refusals::{change_error, may_follow_success};
 use crate::guards::name::Name;

@@ -4,16 +4,17 @@
 use std::io;
 use std::net::SocketAddr;
 
-use coracle::message::{HELLO_PADDING, Hello, Message};
-use coracle::wire::{self, Header, Introduction, Route};
+use coracle::internal::message::{HELLO_PADDING, Hello, Message};
+use coracle::internal::wire::{self, Header, Introduction, Route};
+use coracle::internal::{Nonce, RaftInternals};
 use coracle::{
-    Address, Change, Epoch, Incarnation, Index, Member, MemberId, NodeId, Nonce, Part, RoleName,
-    Sizes, StateMachine, Ticks,
+    Address, Change, Epoch, Incarnation, Index, Member, MemberId, NodeId, Part, RoleName, Sizes,
+    StateMachine, Ticks,
 };
 use log::{debug, info};
 
-use crate::address::roster::Roster;
-use crate::address::{Own, encode, place};
+use crate::addressing::roster::Roster;
+use crate::addressing::{Own, encode, place};
 use crate::datagram::seal::FastChecksum;
 use crate::environment::Network;
 use crate::failure::refusals::change_error;

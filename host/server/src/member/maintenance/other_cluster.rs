@@ -5,16 +5,17 @@
 
 use std::net::SocketAddr;
 
-use coracle::message::{HelloReply, Message, Standing};
-use coracle::wire::{self, Header, Introduction, Route};
+use coracle::internal::message::{HelloReply, Message, Standing};
+use coracle::internal::wire::{self, Header, Introduction, Route};
+use coracle::internal::{Nonce, RaftInternals};
 use coracle::{
-    Address, Change, Epoch, MemberId, NodeId, Nonce, Part, RoleName, Sizes, StateMachine, Ticks,
+    Address, Change, Epoch, MemberId, NodeId, Part, RoleName, Sizes, StateMachine, Ticks,
 };
 use log::{error, warn};
 
 use super::moving::Moving;
-use crate::address::encode;
-use crate::address::roster::Roster;
+use crate::addressing::encode;
+use crate::addressing::roster::Roster;
 use crate::datagram::seal::FastChecksum;
 use crate::environment::Network;
 use crate::failure::refusals::{change_error, may_follow_success};

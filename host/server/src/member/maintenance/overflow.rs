@@ -4,6 +4,7 @@
 //! The log in memory then drops applied entries that only the disk keeps. A note in the directory
 //! tells the next start to replay them, and goes once a snapshot covers them.
 
+use coracle::internal::NodeInternals;
 use coracle::{Index, Member, NodeId, RoleName, StateMachine};
 use log::warn;
 

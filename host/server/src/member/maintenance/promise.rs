@@ -6,6 +6,7 @@
 
 use std::io;
 
+use coracle::internal::NodeInternals;
 use coracle::{StateMachine, Ticks, Timing};
 
 use crate::platform::HostNode;

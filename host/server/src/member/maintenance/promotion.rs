@@ -3,7 +3,7 @@
 //! A follower acknowledges a snapshot before it imports it. If it were a voter then, an import that
 //! fails could cost the cluster its majority.
 
-use coracle::internal::Offload;
+use coracle::internal::{NodeInternals, Offload};
 use coracle::{Index, Member, Part, RoleName, StateMachine, Ticks};
 
 use super::survey::Survey;

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use coracle::Ticks;
 use log::{debug, info, warn};
 
-use crate::address::roster::{Roster, is_external};
+use crate::addressing::roster::{Roster, is_external};
 use crate::environment::{Network, Outbox};
 use crate::inquiry::Inquiries;
 use crate::member::contacts::Names;

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use coracle::internal::RaftInternals;
 use coracle::{Epoch, Index, StateMachine, Ticks};
 use log::info;
 

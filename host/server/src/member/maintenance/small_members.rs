@@ -2,6 +2,7 @@
 //!
 //! Every server asks, so that a new leader knows the limits even if the small member is down.
 
+use coracle::internal::NodeInternals;
 use coracle::{FixedMemory, Member, MemberId, SmallMembers, StateMachine, TableLimits, Ticks};
 use log::info;
 

@@ -5,7 +5,7 @@
 //! merely slow is slow everywhere, so the leader hands over only to a voter that has applied all
 //! commands of the running job. Part of them proves nothing, since members batch differently.
 
-use coracle::internal::Offload;
+use coracle::internal::{Offload, RaftInternals};
 use coracle::{Condition, Index, Part, RoleName, StateMachine, Status, Ticks};
 use log::warn;
 

@@ -1,5 +1,6 @@
 //! Finds out whether this server is too far behind to get the witnesses' votes.
 
+use coracle::internal::NodeInternals;
 use coracle::{EntryId, StateMachine, Ticks, Timing};
 use log::warn;
 

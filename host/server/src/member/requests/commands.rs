@@ -8,21 +8,20 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use coracle::internal::{ClientInternals, NodeInternals, OpenSession};
 use coracle::{
-    ClientEvent, ClientId, Epoch, Fate, Index, NodeId, OpenSession, Outcome, StateMachine,
-    TableLimits, Ticket, Ticks,
+    ClientEvent, ClientId, Epoch, Fate, Index, NodeId, Outcome, StateMachine, TableLimits, Ticket,
+    Ticks,
 };
 use rand_chacha::ChaCha8Rng;
 
 use super::share::{FLOOR, Share};
-use crate::address::server;
-use crate::failure::{Effect, Failure, not_started};
-use crate::failure::{Reason, Why, member_ended};
+use crate::addressing::server;
+use crate::failure::{Effect, Failure, Reason, Why, member_ended, not_started};
 use crate::handle::request::{Done, Ending};
 use crate::handle::submission::{Kind, Submission};
 use crate::limits::{DATAGRAM_BYTES, SHORT_BYTES};
-use crate::platform::ticks;
-use crate::platform::{HostNode, forked_client};
+use crate::platform::{HostNode, forked_client, ticks};
 use crate::text::token;
 use crate::transfer::{CommandId, LongClient};
 

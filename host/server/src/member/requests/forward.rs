@@ -4,8 +4,8 @@
 //! the client asks this node again at once; then this node passes its request on, and the answer
 //! back.
 
-use coracle::message::{Admin, Want};
-use coracle::{ClientId, ClientRequest, Ticks};
+use coracle::internal::message::Want;
+use coracle::{Admin, ClientId, ClientRequest, Ticks};
 
 use crate::datagram::Endpoint;
 
@@ -141,11 +141,11 @@ const TRANSFER_WINDOW: Ticks = Ticks(60_000_000);
 
 #[cfg(test)]
 mod tests {
-    use coracle::message::Request;
-    use coracle::wire::ClientRoute;
+    use coracle::internal::message::Request;
+    use coracle::internal::wire::ClientRoute;
     use coracle::{ClusterId, Epoch, SessionId};
 
-    use crate::address::loopback;
+    use crate::addressing::loopback;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use coracle::internal::Offload;
+use coracle::internal::{NodeInternals, Offload, RaftInternals};
 use coracle::{ReadId, Ticks};
 
 use super::commands::no_answer;
@@ -11,8 +11,7 @@ use crate::environment::Environment;
 use crate::failure::{Failure, Reason, Why};
 use crate::handle::request::Answer;
 use crate::member::budget::Budget;
-use crate::platform::ticks;
-use crate::platform::{HostNode, ThreadMachine};
+use crate::platform::{HostNode, ThreadMachine, ticks};
 
 pub struct Reads<M: ThreadMachine> {
     patience: Ticks,

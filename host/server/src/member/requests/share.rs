@@ -5,7 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use coracle::{ClientId, Index, OpenSession, StateMachine, TableLimits, Ticks};
+use coracle::internal::{NodeInternals, OpenSession};
+use coracle::{ClientId, Index, StateMachine, TableLimits, Ticks};
 
 use crate::platform::HostNode;
 

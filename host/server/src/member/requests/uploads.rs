@@ -3,9 +3,10 @@
 //!
 //! None of this is replicated. After a change of leader the clients send their requests again.
 
-use coracle::message::{Request, Want};
-use coracle::wire::ClientRoute;
-use coracle::{ClientId, ClientRequest, LongReadiness, StateMachine, Ticks};
+use coracle::internal::message::{Request, Want};
+use coracle::internal::wire::ClientRoute;
+use coracle::internal::{LongReadiness, NodeInternals};
+use coracle::{ClientId, ClientRequest, StateMachine, Ticks};
 
 use super::commands::Commands;
 use crate::datagram::Endpoint;

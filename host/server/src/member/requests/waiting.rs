@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use coracle::message::{Message, Want};
-use coracle::wire::{Header, Route};
-use coracle::{ClientId, ClientRequest, Index, Ticks, wire};
+use coracle::internal::message::{Message, Want};
+use coracle::internal::wire::{Header, Route};
+use coracle::internal::{NodeInternals, wire};
+use coracle::{ClientId, ClientRequest, Index, Ticks};
 
 use crate::datagram::Endpoint;
 use crate::datagram::seal::FastChecksum;

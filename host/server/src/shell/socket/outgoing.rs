@@ -270,7 +270,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::address::loopback;
+    use crate::addressing::loopback;
 
     #[test]
     fn where_the_system_cuts_nothing_they_leave_one_by_one() {

@@ -95,7 +95,7 @@ fn next_datagram(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::address::loopback;
+    use crate::addressing::loopback;
 
     #[test]
     fn reports_of_a_closed_peer_do_not_hide_the_datagrams_behind_them() {

@@ -11,7 +11,7 @@ use coracle_udp::ports::free_ports;
 
 use super::Steps;
 use super::calls::{Clients, cluster};
-use crate::address::roster::Roster;
+use crate::addressing::roster::Roster;
 use crate::keys::keyring::Keyring;
 use crate::server::Server;
 

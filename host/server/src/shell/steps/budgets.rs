@@ -1,17 +1,16 @@
 //! Checks that a round leaves slow work for the next one, so that heartbeats and votes get their
 //! turn. A busy machine only makes that work slower.
 
-use std::iter;
 use std::net::{SocketAddr, UdpSocket};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{iter, thread};
 
 use coracle::{BadSnapshot, ClientEvent, Condition, Full, Sink, Source, StateMachine, Ticks};
 use coracle_udp::ports::free_ports;
 
 use super::Steps;
-use crate::address::loopback;
-use crate::address::roster::{Roster, servers_on};
+use crate::addressing::loopback;
+use crate::addressing::roster::{Roster, servers_on};
 use crate::datagram::filter::{Filter, Way};
 use crate::platform::client;
 use crate::server::Server;

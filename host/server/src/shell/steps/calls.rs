@@ -12,8 +12,8 @@ use coracle_udp::ports::free_ports;
 
 use super::Steps;
 use super::allocations::{Store, member};
-use crate::address::loopback;
-use crate::address::roster::servers_on;
+use crate::addressing::loopback;
+use crate::addressing::roster::servers_on;
 use crate::platform::{HostClient, client};
 use crate::shell::event_loop::bind;
 
@@ -53,7 +53,7 @@ impl Clients {
             allocated += count() - before;
             while let Ok((length, from)) = self.socket.recv_from(&mut buffer) {
                 let answer = &buffer[..length];
-                let id = coracle::wire::client_of(answer).unwrap();
+                let id = coracle::internal::wire::client_of(answer).unwrap();
                 let client = self.all.iter_mut().find(|client| client.id() == id).unwrap();
                 client.step(from, answer).unwrap();
             }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use coracle_udp::ports::free_ports;
 
 use super::allocations::member;
-use crate::address::loopback;
+use crate::addressing::loopback;
 use crate::shell::event_loop::bind;
 
 #[test]

@@ -8,7 +8,7 @@ use coracle::Ticks;
 use coracle_udp::ports::free_ports;
 
 use super::allocations::member;
-use crate::address::loopback;
+use crate::addressing::loopback;
 use crate::shell::event_loop::bind;
 
 #[test]

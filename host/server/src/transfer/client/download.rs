@@ -73,7 +73,7 @@ impl Download {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::address::loopback;
+    use crate::addressing::loopback;
 
     #[test]
     fn duplicates_do_not_postpone_a_stall_and_retransmission_slows_down_after_one() {

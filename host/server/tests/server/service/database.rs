@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex};
 
 use coracle::Condition;
 use coracle_server::database::{self, Batch, Export, Import};
+use coracle_server::internal::BatchInternals;
 use coracle_server::{Database, DatabaseHandle, Restore};
 use redb::{ReadTransaction, ReadableTable};
 

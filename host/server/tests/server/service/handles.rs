@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use coracle::Ticks;
+use coracle_server::internal::{Filter, ServerInternals, Way};
 use coracle_server::service::recover;
-use coracle_server::{Filter, Way};
 
 use super::*;
 

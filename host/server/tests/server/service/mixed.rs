@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use coracle::{NodeId, Ticks};
-use coracle_server::{Filter, Way};
+use coracle_server::internal::{Filter, ServerInternals, Way};
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Clients, members and directories of other state machines.
 
 use coracle::{Change, LogSize, NodeId, RoleName, Sizes};
-use coracle_server::address::encode;
+use coracle_server::internal::address::encode;
 
 use super::*;
 

@@ -7,14 +7,17 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use coracle::message::{Admin, AdminAnswer, Answer, Message, Reply, Want};
-use coracle::wire::{self, ClientRoute, Header, Route};
+use coracle::internal::StatusInternals;
+use coracle::internal::message::{Answer, Message, Reply, Want};
+use coracle::internal::wire::{self, ClientRoute, Header, Route};
 use coracle::{
-    Condition, Counters, EntryId, Epoch, Incarnation, Index, Limits, LogSize, Member, MemberId,
-    NodeId, RoleName, SessionId, Sizes, Status, Term, encode_members,
+    Admin, AdminAnswer, Condition, Counters, EntryId, Epoch, Incarnation, Index, Limits, LogSize,
+    Member, MemberId, NodeId, RoleName, SessionId, Sizes, Status, Term, encode_members,
 };
-use coracle_server::address::{encode, loopback, server};
-use coracle_server::{FastChecksum, Session, Transport};
+use coracle_server::Session;
+use coracle_server::address::server;
+use coracle_server::internal::address::{encode, loopback};
+use coracle_server::internal::{FastChecksum, SessionInternals, Transport};
 
 /// Node `id` listens at the port of that number. No datagram leaves the process.
 #[derive(Default)]

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use coracle_server::limits::MAX_NODES;
+use coracle_server::internal::limits::MAX_NODES;
 
 use crate::system::files;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle_server::Transport;
+use coracle_server::internal::Transport;
 use coracle_store::{Change, Client, Life, Store};
 
 use super::world::{Cluster, Machine};

@@ -11,8 +11,10 @@ use coracle::{
 };
 use coracle_machines::Number;
 use coracle_machines::store::{Capacity, SmallStore};
-use coracle_server::address::{loopback, server};
-use coracle_server::{CLUSTER, FastChecksum, Session, Transport};
+use coracle_server::Session;
+use coracle_server::address::server;
+use coracle_server::internal::address::loopback;
+use coracle_server::internal::{CLUSTER, FastChecksum, SessionInternals, Transport};
 use coracle_store::{Client, Store};
 
 use super::kit::cluster::{Nodes, options};

@@ -5,9 +5,9 @@ use std::collections::HashSet;
 use chacha20::{R20, hchacha};
 use chacha20poly1305::XChaCha20Poly1305;
 use chacha20poly1305::aead::{AeadInOut, KeyInit};
-use coracle::message::{Admin, Message, Request, Want};
-use coracle::wire::{self, ClientRoute, Header, Route};
-use coracle::{Checksum, ClientId, ClusterId, Epoch, Key};
+use coracle::internal::message::{Message, Request, Want};
+use coracle::internal::wire::{self, ClientRoute, Header, Route};
+use coracle::{Admin, Checksum, ClientId, ClusterId, Epoch, Key};
 use coracle_model::datagram::{self, Body, Datagram, Head, Salt, Scope, Text, is_node};
 
 /// The secrets behind the model's keys.

@@ -8,10 +8,11 @@ use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
 use coracle::Ticks;
-use coracle_disk::{Ballot, DiskError, Identity, Options, Recovered, Stepper};
+use coracle_disk::internal::{Ballot, Stepper};
+use coracle_disk::{DiskError, Identity, Options, Recovered};
 use coracle_server::address::listen_address;
-use coracle_server::limits::DATAGRAM_BYTES;
-use coracle_server::{Environment, HostStorage, Network, Traffic};
+use coracle_server::internal::limits::DATAGRAM_BYTES;
+use coracle_server::internal::{Environment, HostStorage, Network, Traffic};
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 
@@ -145,7 +146,7 @@ impl Environment for System {
 
     fn set_aside(&mut self, path: &Path) -> Result<PathBuf, DiskError> {
         self.flush();
-        coracle_disk::set_aside(path)
+        coracle_disk::internal::set_aside(path)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use coracle_server::internal::SessionInternals;
 use coracle_store::lock::{DEFAULT_HOLD, Driver, Held, LockOptions, LockStatus, LossReason};
 use coracle_store::{Client, StoreError};
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use coracle::NodeId;
 use coracle_devices::chance::Chance;
 use coracle_product::{Sim, TaskId};
+use coracle_server::internal::SessionInternals;
 use coracle_service::{
     Action, Agent, Definition, Event, Overview, Report, Resource, State, Step, View, changes,
     lock_name,

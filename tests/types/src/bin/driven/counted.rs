@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use coracle_server::database::{Batch, Database, Export, Import, Result};
+use coracle_server::internal::BatchInternals;
 
 pub struct Counted<D>(pub D);
 

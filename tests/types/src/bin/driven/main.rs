@@ -19,8 +19,9 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use coracle_server::address::look_up_servers;
 use coracle_server::database::{Database, Export, Remote, Result};
+use coracle_server::internal::ExportInternals;
+use coracle_server::internal::address::look_up_servers;
 use coracle_server::{DatabaseHandle, Server, Session};
 use counted::{Counted, SYNCS, TRANSACTIONS};
 use stores::{Accounts, Notes, PlainBatch, Store, batch_of_keys};

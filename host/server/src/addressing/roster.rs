@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use coracle::{NodeId, Server};
 use log::{info, warn};
 
-use crate::address::{OWN_NAME, listen_address, loopback, preferred, reached_from, split};
+use crate::addressing::{OWN_NAME, listen_address, loopback, preferred, reached_from, split};
 use crate::environment::Network;
 
 /// A member's initial nodes.
