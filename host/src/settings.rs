@@ -2,6 +2,7 @@
 
 pub mod config_file;
 pub mod key;
+mod legacy;
 pub mod machines;
 pub mod memory;
 pub mod node_list;

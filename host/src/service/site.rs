@@ -11,7 +11,7 @@ use rustix::process::geteuid;
 
 use crate::hold;
 use crate::settings::config_file::{self, ConfigFile};
-use crate::settings::toml_file::Source;
+use crate::settings::toml_file::{self, Source};
 use crate::system::files;
 use crate::text::print::complain;
 
@@ -50,7 +50,8 @@ impl Site {
         [self.config.directory(), &self.directory(), &path]
             .into_iter()
             .try_for_each(check_trust)?;
-        let definition: Definition = Source { path: &path, text: &files::read(&path)? }.parse()?;
+        let definition: Definition =
+            Source { path: &path, text: &toml_file::read(&path)? }.parse()?;
         let named = |why| Error::other(format!("{}: {why}", path.display()));
         definition.validate().map_err(named)?;
         Ok(Some(definition))

@@ -1,6 +1,5 @@
 //! `coracle.toml`: this machine's name, its key, its node's options, and the cluster's machines.
 
-mod legacy;
 pub mod options;
 mod parse;
 pub mod reach;
@@ -22,7 +21,7 @@ use crate::os::sync::OnceLock;
 use crate::settings::key;
 pub use crate::settings::machines::Machine;
 use crate::settings::machines::{cache, with_host_name};
-use crate::settings::toml_file::{Source, suggest};
+use crate::settings::toml_file::{self, Source, suggest};
 use crate::system::systemd::SYSTEM_FILE;
 use crate::system::{files, platform};
 use options::NodeOption;
@@ -48,7 +47,7 @@ impl ConfigFile {
     /// They name the file and the line.
     pub fn read(path: &Path) -> io::Result<Self> {
         let path = std::path::absolute(path)?;
-        Self::parse(&Source { path: &path, text: &files::read(&path)? })
+        Self::parse(&Source { path: &path, text: &toml_file::read(&path)? })
     }
 
     /// Validates a file's text.
@@ -64,7 +63,7 @@ impl ConfigFile {
     /// # Errors
     /// If the file can no longer be read.
     pub fn renumbered(&self, id: u32) -> io::Result<String> {
-        let mut text = files::read(&self.path)?;
+        let mut text = toml_file::read(&self.path)?;
         let span = parse::own_id(&Source { path: &self.path, text: &text })?;
         text.replace_range(span, &id.to_string());
         Ok(text)

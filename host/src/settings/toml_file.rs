@@ -1,11 +1,25 @@
 //! TOML files, with errors that name the line and suggest the key that was meant.
 
 use std::fmt::Display;
-use std::io;
 use std::ops::Range;
 use std::path::Path;
+use std::{fs, io};
 
 use serde::de::DeserializeOwned;
+
+use super::legacy::with_odd_comments;
+use crate::system::files;
+
+/// Reads the text of a TOML file.
+///
+/// # Errors
+/// They name the file, and the first line that is not text.
+pub fn read(path: &Path) -> io::Result<String> {
+    files::read(path).or_else(|error| match error.kind() {
+        io::ErrorKind::InvalidData => with_odd_comments(&fs::read(path)?).ok_or(error),
+        _ => Err(error),
+    })
+}
 
 /// The text of a file.
 pub struct Source<'a> {
@@ -85,3 +99,20 @@ fn reworded(message: &str) -> String {
 }
 
 const MIN_SIMILARITY: f64 = 0.8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn latin_1_is_accepted_in_a_comment_and_refused_in_a_value() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |bytes: &[u8]| {
+            fs::write(file.path(), bytes).unwrap();
+            read(file.path()).map(|text| text.parse::<toml::Table>().unwrap().to_string())
+        };
+        assert_eq!(read(b"# f\xfcr uns\nname = \"a\" # B\xfcro\n").unwrap(), "name = \"a\"\n");
+        let refusal = read(b"id = 1\nname = \"a # B\xfcro\"\n").unwrap_err().to_string();
+        assert!(refusal.contains("line 2: the text is not UTF-8"), "{refusal}");
+    }
+}

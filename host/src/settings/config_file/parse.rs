@@ -11,9 +11,9 @@ use coracle_server::internal::limits::MAX_NODES;
 use serde::Deserialize;
 use toml::{Spanned, Value};
 
-use super::legacy::respelled;
 use super::options::{Known, resolve};
 use super::{ConfigFile, Machine, VERSION, default_data_dir, unknown_machine};
+use crate::settings::legacy::respelled;
 use crate::settings::machines::check_name;
 use crate::settings::toml_file::Source;
 use crate::system::files;

@@ -1,10 +1,17 @@
-//! Values that only stored files may have.
+//! What only stored files may have.
 
 use std::time::Duration;
 
 use coracle_server::internal::duration;
 use fundu::{Config, Multiplier, Parser, TimeUnit, TimeUnitsLike};
-use toml::Value;
+use toml::{Table, Value};
+
+/// The text of a TOML file that is UTF-8 except in its comments, which releases up to 0.1.3 read.
+pub fn with_odd_comments(bytes: &[u8]) -> Option<String> {
+    let text = String::from_utf8_lossy(bytes);
+    let content = text.parse::<Table>().ok()?.to_string();
+    (!content.contains(char::REPLACEMENT_CHARACTER)).then(|| text.into_owned())
+}
 
 /// Today's spelling of a value under `[node]`, if it has an earlier one.
 ///
