@@ -65,7 +65,6 @@ forward! {
         fn pending_count(self: &Self) -> usize;
         #[cfg(feature = "alloc")]
         fn propose_parts(self: &mut Self) -> bool;
-        fn receive_request(self: &mut Self, from: P::Address, request: &ClientRequest<'_>) -> Result<(), Dropped>;
         #[cfg(feature = "alloc")]
         fn repeat_command(self: &mut Self, from: P::Address, request: &ClientRequest<'_>) -> bool;
         fn repeat_transfer(self: &mut Self);
@@ -89,7 +88,6 @@ forward! {
         fn sessions_after_log(self: &Self) -> alloc::vec::Vec<OpenSession>;
         #[cfg(feature = "alloc")]
         fn short_command_limit(self: &Self) -> usize;
-        fn stay_contradicted(self: &mut Self, leader: NodeId);
         fn store_commit(self: &mut Self);
         fn withhold_promises(self: &mut Self);
     }
@@ -103,11 +101,9 @@ forward! {
         fn broadcast_time(self: &Self) -> Ticks;
         fn burst_allowance(self: &Self) -> Ticks;
         fn challenge(self: &mut Self, id: NodeId, buffer: &mut [u8]) -> Option<usize>;
-        fn compactable(self: &Self) -> Index;
         fn election_timer(self: &Self) -> Option<(Ticks, Ticks)>;
         fn fingerprint(self: &Self) -> u64;
         fn forgetful(self: &Self) -> impl Iterator<Item = MemberId> + '_;
-        fn has_copies(self: &Self, index: Index) -> bool;
         fn has_enough_to_drop(self: &Self) -> bool;
         fn has_failed_to_succeed(self: &Self, id: NodeId) -> bool;
         fn is_changing(self: &Self) -> bool;
@@ -135,7 +131,6 @@ forward! {
         fn sender(self: &Self, datagram: &[u8]) -> Option<NodeId>;
         fn set_room(self: &mut Self, bytes: usize);
         fn situation(self: &Self) -> Situation;
-        fn stay_contradicted(self: &mut Self, leader: NodeId);
         fn storage_latency(self: &Self) -> Ticks;
     }
 }
@@ -150,11 +145,9 @@ forward! {
         fn belong_to_member(self: &mut Self);
         fn command_id(self: &Self) -> Option<(SessionId, u64)>;
         fn command_with(self: &mut Self, write: impl FnOnce(&mut [u8]) -> Option<usize>) -> Result<(), StartError>;
-        fn leave_session(self: &mut Self);
         fn open_without_copies(self: &mut Self);
         fn query_with(self: &mut Self, write: impl FnOnce(&mut [u8]) -> Option<usize>) -> Result<(), StartError>;
         fn session_epoch(self: &Self) -> Option<Epoch>;
-        fn skip_numbers(self: &mut Self);
     }
 }
 

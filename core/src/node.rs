@@ -285,7 +285,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 
     /// See [`Raft::stay_contradicted`].
-    pub(crate) fn stay_contradicted(&mut self, leader: NodeId) {
+    pub fn stay_contradicted(&mut self, leader: NodeId) {
         self.raft.stay_contradicted(leader);
     }
 
@@ -443,7 +443,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     ///
     /// # Errors
     /// As for [`step`](Self::step).
-    pub(crate) fn receive_request(
+    pub fn receive_request(
         &mut self,
         from: P::Address,
         request: &ClientRequest<'_>,

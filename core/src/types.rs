@@ -95,7 +95,7 @@ impl ClientId {
     const MEMBER_PREFIX: u64 = 0xc07a << 48;
     const RANDOM_BITS: u64 = u64::MAX >> 16;
 
-    /// Whether it [belongs to a member](crate::Client::belong_to_member). One in 65,536 other ids
+    /// Whether it is that of a member's own client. One in 65,536 other ids
     /// looks like that too.
     #[must_use]
     pub const fn is_members(self) -> bool {

@@ -100,7 +100,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     /// Leaves the next 2^20 request numbers to the clients that resume this one's ticket. They have
     /// its id, so only the number tells a reply to them from one to its next operation. Does
     /// nothing during an operation.
-    pub(crate) fn skip_numbers(&mut self) {
+    pub fn skip_numbers(&mut self) {
         if self.is_idle() {
             self.number = self.number.saturating_add(RESUMERS_NUMBERS).min(MAX_NUMBER);
         }
@@ -108,7 +108,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
 
     /// Draws a new id, so that the next command opens a new session. A cancelled command can no
     /// longer be retried. Does nothing during an operation.
-    pub(crate) fn leave_session(&mut self) {
+    pub fn leave_session(&mut self) {
         if self.is_idle() {
             self.phase = Phase::Idle;
             self.drop_session();

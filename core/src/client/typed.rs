@@ -139,7 +139,7 @@ where
     /// Starts a command.
     ///
     /// # Errors
-    /// See [`Client::command_with`].
+    /// See [`Client::command`].
     pub fn command(&mut self, command: &M::Command<'_>) -> Result<(), StartError> {
         self.client.command_with(|room| encode(command, room))
     }
@@ -147,7 +147,7 @@ where
     /// Starts a linearizable read.
     ///
     /// # Errors
-    /// See [`Client::command_with`].
+    /// See [`Client::command`].
     pub fn query(&mut self, query: &M::Query) -> Result<(), StartError> {
         self.client.query_with(|room| encode(query, room))
     }

@@ -99,7 +99,7 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
     /// Starts a command.
     ///
     /// # Errors
-    /// See [`Client::command_with`].
+    /// See [`Client::command`].
     pub fn command(
         &mut self,
         command: &<P::Machine as StateMachine>::Command<'_>,
@@ -110,7 +110,7 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
     /// Starts a linearizable read.
     ///
     /// # Errors
-    /// See [`Client::command_with`].
+    /// See [`Client::command`].
     pub fn query(&mut self, query: &<P::Machine as StateMachine>::Query) -> Result<(), StartError> {
         self.client.query(query)
     }

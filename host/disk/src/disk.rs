@@ -250,7 +250,7 @@ impl<F: Files> Disk<F> {
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub(crate) fn gather(
+    pub fn gather(
         &mut self,
         name: SnapshotName,
         offset: u64,
@@ -329,7 +329,7 @@ impl<F: Files> Disk<F> {
     /// Whether the directory had a long log when it was opened. Its node must then be started with
     /// [`raft`](Self::raft) and [`Recovered::replay`], as [`start_node`](Disk::start_node) does.
     #[must_use]
-    pub(crate) const fn needs_replay(&self) -> bool {
+    pub const fn needs_replay(&self) -> bool {
         self.was_long
     }
 
@@ -381,7 +381,7 @@ impl<F: Files> Disk<F> {
     ///
     /// # Errors
     /// If the snapshot is unreadable or corrupt. A new one can still be saved.
-    pub(crate) fn read_soon(&mut self, offset: u64, into: &mut [u8]) -> Result<bool, DiskError> {
+    pub fn read_soon(&mut self, offset: u64, into: &mut [u8]) -> Result<bool, DiskError> {
         let read = match &mut self.kept {
             Some(KeptSnapshot::File(file)) => file.read_within(MAX_WAIT, offset, into),
             Some(KeptSnapshot::Staged(staged)) => staged.read(offset, into).map(|()| true),

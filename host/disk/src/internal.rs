@@ -1,16 +1,13 @@
 //! What only coracle's own packages need. It may change in any release.
 
 use coracle::internal::forward;
-use coracle::{SnapshotName, Staging};
 
 pub use crate::ballot::{Ballot, Ballots};
 pub use crate::entry::{Stored, walk};
 pub use crate::files::ReadOnly;
 pub use crate::format::VERSION;
 pub use crate::label::Label;
-pub use crate::medium::{Batch, Medium};
 pub use crate::names::{DATABASE, is_ignored};
-pub use crate::plan::Plan;
 pub use crate::recovered::Load;
 pub use crate::replay::Replay;
 pub use crate::set_aside::set_aside;
@@ -27,13 +24,10 @@ forward! {
         fn allows_long_log(self: &Self) -> bool;
         fn discard_staged(self: &mut Self);
         fn expect_checkpoints(self: &mut Self, bytes: u64);
-        fn gather(self: &mut Self, name: SnapshotName, offset: u64, bytes: &[u8]) -> Result<Staging, DiskError>;
-        fn needs_replay(self: &Self) -> bool;
         fn open_loading(load: Load, files: F, identity: Identity, options: Options, wake: impl Fn() + Send + 'static) -> Result<(Self, Recovered), DiskError>;
         fn open_stepped(files: F, identity: Identity, options: Options) -> Result<(Self, Stepper, Recovered), DiskError>;
         fn open_stepped_loading(load: Load, files: F, identity: Identity, options: Options) -> Result<(Self, Stepper, Recovered), DiskError>;
         fn prepare_replay(self: &Self, recovered: Recovered) -> Replay;
-        fn read_soon(self: &mut Self, offset: u64, into: &mut [u8]) -> Result<bool, DiskError>;
         fn reader_of_last(self: &Self, bytes: u64) -> Result<SnapshotReader<F>, DiskError>;
         fn take_damage(self: &mut Self) -> Option<DiskError>;
         fn take_restore_progress(self: &Self) -> bool;

@@ -151,6 +151,8 @@ pub use error::{Damage, DiskError, RaftError, StartError};
 pub use files::{Directory, File, Files};
 pub use format::Identity;
 pub use later::Later;
+pub use medium::{Batch, Medium};
 pub use options::Options;
+pub use plan::Plan;
 pub use recovered::{Kept, Recovered, Summary};
 pub use snapshot::SnapshotReader;

@@ -64,7 +64,7 @@ pub struct Summary {
 }
 
 /// Which logs are loaded into [`Recovered::run`]. The others are only verified, and a
-/// [`Replay`](crate::Replay) streams them.
+/// [`Replay`](crate::internal::Replay) streams them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Load {
     /// Any log, however long.

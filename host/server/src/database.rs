@@ -39,19 +39,19 @@ pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + S
 /// commands have taken effect, and with what responses. So each command takes effect once, through
 /// any crash, although the database is rarely synced.
 ///
-/// Commands are encoded and guarded during an upgrade as those of a [`Service`] are.
+/// Commands are encoded and guarded during an upgrade as those of a [`Service`](crate::Service) are.
 pub trait Database: Send + Sync + Sized + 'static {
-    /// See [`Service::NAME`].
+    /// See [`Service::NAME`](crate::Service::NAME).
     const NAME: &'static str;
 
     /// The version of your layout and of the exported rows. A build refuses a database, an export or
     /// a backup that a higher version has written.
     const VERSION: u32 = 1;
 
-    /// See [`Service::RETIRED_FIELDS`]. Only places in commands count.
+    /// See [`Service::RETIRED_FIELDS`](crate::Service::RETIRED_FIELDS). Only places in commands count.
     const RETIRED_FIELDS: &'static [&'static str] = &[];
 
-    /// See [`Service::CONVERTED_FIELDS`]. Only places in commands count.
+    /// See [`Service::CONVERTED_FIELDS`](crate::Service::CONVERTED_FIELDS). Only places in commands count.
     const CONVERTED_FIELDS: &'static [&'static str] = &[];
 
     /// A request to change the data.

@@ -59,7 +59,7 @@ pub trait Environment {
     fn network(&self) -> &dyn Network;
 
     /// Starts to resolve a name without blocking. The result goes to
-    /// [`Member::resolved`](crate::Member::resolved).
+    /// [`Member::resolved`](crate::internal::Member::resolved).
     fn start_lookup(&mut self, name: &str);
 
     /// Runs a long computation beside the member. By default it runs at once, as suits a simulator.

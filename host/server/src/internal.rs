@@ -15,7 +15,7 @@ use rand_chacha::ChaCha8Rng;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub use crate::addressing::roster::{Naming, Peer, Roster, servers_on};
+pub use crate::addressing::roster::{Naming, Peer, Roster};
 use crate::database::batch::Apply;
 pub use crate::database::commands::Commands;
 use crate::database::{Batch, Bookmark, Export, Import};
@@ -142,7 +142,6 @@ forward! {
         fn sleep(self: &mut Self, duration: Duration);
         fn status_of_any_server(self: &mut Self) -> Result<Status, Failure>;
         fn statuses_at(self: &Self, addresses: impl IntoIterator<Item = SocketAddr>, limit: Duration) -> Vec<(SocketAddr, Status)>;
-        fn token_with(self: &Self, substitute: &[u8]) -> Option<String>;
         fn try_change[R: DeserializeOwned](self: &mut Self, command: impl AsRef<[u8]>) -> Result<Option<(EntryId, R)>, Failure>;
         fn waits_for_vote(self: &mut Self, id: NodeId) -> bool;
         fn was_busy(self: &Self) -> bool;

@@ -123,6 +123,7 @@ mod witness;
 mod words;
 mod worker;
 
+pub use addressing::roster::servers_on;
 pub use database::{Database, DatabaseHandle};
 pub use failure::{Failure, Reason, Why};
 pub use handle::pending::Pending;

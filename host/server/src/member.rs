@@ -72,10 +72,10 @@ use requests::waiting::Waiting;
 
 /// A sans-IO member: everything that [`Steps`](crate::Steps) does, without its socket, clock and threads.
 ///
-/// Create it with [`Server::member`](crate::Server::member). In each round, call [`tell_time`](Self::tell_time), pass
+/// Create it with `Server::member`. In each round, call [`tell_time`](Self::tell_time), pass
 /// datagrams to [`step`](Self::step), report resolved names, and call [`poll`](Self::poll). Start the next round when input arrives, a
 /// write completes, or the [`deadline`](Self::deadline) is reached. Times are microseconds since the member
-/// was created. The same seed and inputs give the same outputs. An [`Inbox`](crate::Inbox) provides handles.
+/// was created. The same seed and inputs give the same outputs. An [`Inbox`](crate::internal::Inbox) provides handles.
 pub struct Member<M: ThreadMachine> {
     environment: Box<dyn Environment>,
     random: ChaCha8Rng,

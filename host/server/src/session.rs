@@ -298,7 +298,7 @@ impl Session {
     /// Like [`token`](Self::token), but the token of a long command holds this short `substitute`. Resuming it
     /// returns the long command's response if that has taken effect. Otherwise the substitute takes its place
     /// for good, so it should change nothing and say so in its response.
-    pub(crate) fn token_with(&self, substitute: &[u8]) -> Option<String> {
+    pub fn token_with(&self, substitute: &[u8]) -> Option<String> {
         self.client.ticket(Some(substitute)).map(|ticket| token::encode(&ticket))
     }
 

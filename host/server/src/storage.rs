@@ -376,7 +376,7 @@ impl HostStorage {
 
     /// Whether the log may have been longer than the memory when the directory was opened.
     #[must_use]
-    pub fn needs_replay(&self) -> bool {
+    pub const fn needs_replay(&self) -> bool {
         matches!(self, Self::Disk(timed) if timed.disk.needs_replay()) || self.had_overflow()
     }
 

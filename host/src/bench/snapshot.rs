@@ -8,8 +8,9 @@ use coracle::{Change, Index, NodeId};
 use coracle_machines::MAX_VALUE_BYTES;
 use coracle_machines::store::Command;
 use coracle_server::internal::address::loopback;
+use coracle_server::internal::client;
 use coracle_server::internal::limits::DATAGRAM_BYTES;
-use coracle_server::internal::{client, servers_on};
+use coracle_server::servers_on;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 

@@ -10,7 +10,8 @@ use coracle::internal::wire::{Header, Route, encode};
 use coracle::{RoleName, Server, Status};
 use coracle_server::internal::address::loopback;
 use coracle_server::internal::limits::{DATAGRAM_BYTES, MAX_SESSIONS};
-use coracle_server::internal::{Counted, FastChecksum, HostClient, client, duration, servers_on};
+use coracle_server::internal::{Counted, FastChecksum, HostClient, client, duration};
+use coracle_server::servers_on;
 use hdrhistogram::Histogram;
 
 use super::BenchArguments;

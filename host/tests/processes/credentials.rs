@@ -11,8 +11,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use coracle_server::Session;
-use coracle_server::internal::servers_on;
+use coracle_server::{Session, servers_on};
 use coracle_store::{Change, Client};
 use coracle_udp::Stopwatch;
 

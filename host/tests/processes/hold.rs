@@ -11,8 +11,7 @@ use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use coracle_server::Session;
-use coracle_server::internal::servers_on;
+use coracle_server::{Session, servers_on};
 use coracle_store::Client;
 use coracle_store::internal::open_locks;
 use coracle_udp::Stopwatch;

@@ -6,8 +6,8 @@ use coracle::{
     ClusterId, EntryId, Epoch, Full, HardState, Incarnation, Index, LogSize, Member, MemberId,
     Members, NodeId, Sink, Sizes, Snapshot, Summary, Term, encode_members,
 };
-use coracle_disk::internal::{Batch, Medium, Plan, walk};
-use coracle_disk::{DiskError, File, Files, Identity, Options, Recovered};
+use coracle_disk::internal::walk;
+use coracle_disk::{Batch, DiskError, File, Files, Identity, Medium, Options, Plan, Recovered};
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 

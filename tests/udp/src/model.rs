@@ -10,7 +10,6 @@ pub mod profiles;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use coracle::internal::RaftInternals;
 use coracle::{
     Buffers, Checksum, ClusterId, Counters, NodeId, Options, Output, Raft, RoleName, Slot, Ticks,
     Timing,

@@ -202,7 +202,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// this committed entry. If copies are being counted, only the leader knows.
     #[inline]
     #[must_use]
-    pub(crate) fn has_copies(&self, index: Index) -> bool {
+    pub fn has_copies(&self, index: Index) -> bool {
         self.min_copies <= 1
             || self.witnesses == PeerSet::EMPTY
             || self.copies_of(index) >= usize::from(self.min_copies)

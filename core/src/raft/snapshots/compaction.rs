@@ -83,7 +83,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// The last entry that may be dropped: it is applied and durable here, and every member has it.
     #[must_use]
-    pub(crate) fn compactable(&self) -> Index {
+    pub fn compactable(&self) -> Index {
         let everywhere = match &self.role {
             Role::Leader(leader) => self.index_on_all_members(leader),
             Role::Blank(_) | Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {

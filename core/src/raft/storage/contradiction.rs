@@ -29,7 +29,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Keeps a restarted node halted, if this leader had [contradicted](Self::contradicted_by) it.
     /// Call it before the first tick. Otherwise the node must find the contradiction again, which
     /// it cannot do once the leader has compacted its log.
-    pub(crate) fn stay_contradicted(&mut self, leader: NodeId) {
+    pub fn stay_contradicted(&mut self, leader: NodeId) {
         self.rolled_back.record(leader, self.now, &self.options.timing);
         self.is_contradicted = true;
     }

@@ -1,6 +1,5 @@
 //! What a leader still proposes while too few servers hold copies.
 
-use coracle::internal::NodeInternals;
 use coracle::internal::message::Want;
 use coracle::{Change, NodeId, ProposeError, SessionId};
 

@@ -1,6 +1,5 @@
 //! A complete node, node 2, that leads two scripted peers.
 
-use coracle::internal::NodeInternals;
 use coracle::internal::message::{Answer, Message, Request, Want};
 use coracle::internal::wire::{self, ClientRoute, Header, Route};
 use coracle::{

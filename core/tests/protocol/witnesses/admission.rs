@@ -1,6 +1,5 @@
 //! Which commands a leader accepts while the other server, node 3, is absent. Node 1 is a witness.
 
-use coracle::internal::RaftInternals;
 use coracle::{Incarnation, Index, Sizes};
 
 use crate::support::harness::{Bench, DATAGRAM_BYTES, ONE, Small, THREE, TWO, options, voters};

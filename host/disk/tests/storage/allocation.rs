@@ -1,8 +1,8 @@
 //! When the next segment is allocated, how large it is, and how much room a node is promised.
 
 use coracle::Storage;
-use coracle_disk::internal::{Medium, ReadOnly};
-use coracle_disk::{Files, Options};
+use coracle_disk::internal::ReadOnly;
+use coracle_disk::{Files, Medium, Options};
 
 use crate::rig::Rig;
 use crate::script::{IDENTITY, OPTIONS};

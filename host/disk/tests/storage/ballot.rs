@@ -1,8 +1,8 @@
 //! What a witness keeps, when the power goes at any step and when a block goes bad.
 
 use coracle::{EntryId, Epoch, HardState, Incarnation, Index, MemberId, NodeId, Term, Write};
-use coracle_disk::internal::{Ballot, Ballots, Batch, Medium, WitnessDisk};
-use coracle_disk::{DiskError, Files, Recovered};
+use coracle_disk::internal::{Ballot, Ballots, WitnessDisk};
+use coracle_disk::{Batch, DiskError, Files, Medium, Recovered};
 use rand_core::SeedableRng;
 
 use crate::fake::Fake;

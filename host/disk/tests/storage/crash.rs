@@ -5,8 +5,7 @@ use std::io::ErrorKind;
 use std::mem::discriminant;
 
 use coracle::EntryId;
-use coracle_disk::Files;
-use coracle_disk::internal::Batch;
+use coracle_disk::{Batch, Files};
 use rand_core::SeedableRng;
 
 use crate::fake::Fake;

@@ -1,8 +1,7 @@
 //! Bits that flip, files that get shorter or go away: never a silent loss, never a panic.
 
 use coracle::{Epoch, HardState, Incarnation, Index, Sink, Term};
-use coracle_disk::internal::{Batch, Medium};
-use coracle_disk::{DiskError, Files, Identity};
+use coracle_disk::{Batch, DiskError, Files, Identity, Medium};
 use rand_core::SeedableRng;
 
 use crate::fake::Fake;

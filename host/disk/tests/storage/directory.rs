@@ -1,7 +1,7 @@
 //! A directory of this machine.
 
-use coracle_disk::internal::{Medium, ReadOnly, walk};
-use coracle_disk::{Directory, DiskError, Files, Recovered};
+use coracle_disk::internal::{ReadOnly, walk};
+use coracle_disk::{Directory, DiskError, Files, Medium, Recovered};
 
 use crate::script::{IDENTITY, OPTIONS};
 
@@ -18,7 +18,7 @@ fn a_directory_is_in_use_by_one_at_a_time_and_holds_what_was_written() {
         ..coracle::HardState::default()
     };
     let runs = vec![(coracle::Index(1), vec![3, 0, 1, 2, 7])];
-    medium.write(&coracle_disk::internal::Batch { hard: Some(hard), runs: runs.clone() }).unwrap();
+    medium.write(&coracle_disk::Batch { hard: Some(hard), runs: runs.clone() }).unwrap();
     drop(medium);
     let files = Directory::take_existing(&path).unwrap();
     assert!(files.free().unwrap() > 0);
@@ -50,7 +50,7 @@ fn a_directory_that_is_only_read_is_not_changed_and_not_read_while_it_is_written
         ..coracle::HardState::default()
     };
     let runs = vec![(coracle::Index(1), vec![3, 0, 1, 2, 7, 3, 0, 1, 99, 7])];
-    medium.write(&coracle_disk::internal::Batch { hard: Some(hard), runs }).unwrap();
+    medium.write(&coracle_disk::Batch { hard: Some(hard), runs }).unwrap();
     assert!(matches!(ReadOnly::look(&path), Err(DiskError::InUse(_))));
     drop(medium);
     let before = contents(&path);
@@ -84,7 +84,7 @@ fn a_file_that_is_longer_than_memory_is_damaged_before_it_is_read() {
         incarnation: coracle::Incarnation(9),
         ..coracle::HardState::default()
     };
-    medium.write(&coracle_disk::internal::Batch { hard: Some(hard), runs: Vec::new() }).unwrap();
+    medium.write(&coracle_disk::Batch { hard: Some(hard), runs: Vec::new() }).unwrap();
     drop(medium);
     let segment = std::fs::File::options().write(true).open(path.join("log-00000001")).unwrap();
     // It takes no room: nothing is written there.
@@ -195,7 +195,7 @@ fn data_that_is_set_aside_is_kept_whole_and_the_node_starts_blank() {
         });
         let run = vec![3, 0, 1, 2, 7];
         let runs = vec![(coracle::Index(1), run.clone())];
-        medium.write(&coracle_disk::internal::Batch { hard, runs }).unwrap();
+        medium.write(&coracle_disk::Batch { hard, runs }).unwrap();
         std::fs::write(path.join("notes"), "an operator's").unwrap();
         let aside = coracle_disk::internal::set_aside(&path).unwrap();
         drop(medium);

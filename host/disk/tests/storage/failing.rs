@@ -5,8 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use coracle::{EntryId, HardState, MemberId, Receipt, Storage, Term, Write};
-use coracle_disk::internal::Medium;
-use coracle_disk::{Disk, DiskError};
+use coracle_disk::{Disk, DiskError, Medium};
 
 use crate::fake::Fake;
 use crate::script::{IDENTITY, OPTIONS, Player, open, script};

@@ -4,8 +4,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle::{EntryId, HardState, Incarnation, Index, Sink, Staging, Storage, Term};
-use coracle_disk::Options;
-use coracle_disk::internal::{Batch, DiskInternals, Medium};
+use coracle_disk::{Batch, Medium, Options};
 
 use crate::fake::Fake;
 use crate::script::{IDENTITY, OPTIONS, Player, SnapshotState, State, Step, open, with_snapshot};

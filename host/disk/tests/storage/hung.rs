@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use coracle::{Index, Persisted, Place, SaveOutcome, Staging, Storage};
-use coracle_disk::internal::DiskInternals;
 use coracle_disk::{Disk, Files, News};
 use rand_core::SeedableRng;
 

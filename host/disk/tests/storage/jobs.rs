@@ -4,8 +4,8 @@ use std::io::ErrorKind;
 use std::thread;
 
 use coracle::{Index, Place, Sink, Storage};
-use coracle_disk::internal::{Batch, DiskInternals, Medium};
-use coracle_disk::{DiskError, Files};
+use coracle_disk::internal::DiskInternals;
+use coracle_disk::{Batch, DiskError, Files, Medium};
 
 use crate::rig::{Rig, hard};
 use crate::script::{IDENTITY, OPTIONS, with_snapshot};

@@ -1,7 +1,7 @@
 //! A node that holds no entry begins anew as another life of itself, in the same directory.
 
 use coracle::{Epoch, HardState, Incarnation, Index, Term};
-use coracle_disk::internal::{Batch, Medium};
+use coracle_disk::{Batch, Medium};
 use rand_core::SeedableRng;
 
 use crate::fake::Fake;

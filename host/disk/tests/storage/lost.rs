@@ -1,8 +1,8 @@
 //! What a directory has lost is missed, whatever else is there, and what is left is enough where it can be.
 
 use coracle::{EntryId, HardState, Incarnation, Index, MemberId, NodeId, Term};
-use coracle_disk::internal::{Ballots, Batch, Medium};
-use coracle_disk::{DiskError, Files, Options};
+use coracle_disk::internal::Ballots;
+use coracle_disk::{Batch, DiskError, Files, Medium, Options};
 
 use crate::fake::Fake;
 use crate::script::{IDENTITY, OPTIONS, Player, SnapshotState, State, Step, open};

@@ -1,8 +1,7 @@
 //! How the log lies in its segments, and how much room they take.
 
 use coracle::{HardState, Incarnation, Index, Term};
-use coracle_disk::internal::{Batch, Medium};
-use coracle_disk::{Files, Options};
+use coracle_disk::{Batch, Files, Medium, Options};
 
 use crate::fake::Fake;
 use crate::script::{IDENTITY, OPTIONS, Player, SnapshotState, Step, open};

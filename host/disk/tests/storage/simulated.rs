@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fmt, thread};
 
 use coracle::{HardState, Index, Members, Sink};
-use coracle_disk::internal::{Batch, Medium};
-use coracle_disk::{DiskError, File, Files, Options, Recovered};
+use coracle_disk::{Batch, DiskError, File, Files, Medium, Options, Recovered};
 use coracle_sim::dimensions::{Choice, Dimension};
 use coracle_sim::disk::{Durable, Snapshot, Witness};
 use coracle_sim::plan::Plan;

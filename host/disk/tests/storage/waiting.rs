@@ -6,8 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use coracle::{EntryId, HardState, Incarnation, Index, Receipt, Storage, Term, Write};
-use coracle_disk::internal::{Ballot, Batch, WitnessDisk, walk};
-use coracle_disk::{Disk, News};
+use coracle_disk::internal::{Ballot, WitnessDisk, walk};
+use coracle_disk::{Batch, Disk, News};
 use rand_core::{Rng, SeedableRng};
 
 use crate::script::{Chance, IDENTITY, OPTIONS, State, Step, from, open, with_snapshot};

@@ -6,7 +6,7 @@ use coracle::{EntryId, Epoch};
 
 use crate::failure::Failure;
 
-/// A command for [`Handle::submit`](crate::Handle::submit).
+/// A command for `Handle::submit`.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Submission {
@@ -42,7 +42,7 @@ pub enum Submitted<R> {
         /// The state machine's response.
         response: R,
     },
-    /// A node does not understand the command: see [`Session::try_change`](crate::Session::try_change).
+    /// A node does not understand the command: see `Session::try_change`.
     NotUnderstood,
     /// The command was refused for its length, and nothing happened.
     TooLong {

@@ -104,7 +104,7 @@ impl<S: Service> Builder<S> {
         Self { server: set(self.server) }
     }
 
-    /// The underlying builder, for [`Server::open`] and [`Server::member`].
+    /// The underlying builder, for [`Server::open`].
     pub fn into_server(self) -> Server<Replica<S>> {
         self.server
     }

@@ -7,12 +7,12 @@ use serde::de::DeserializeOwned;
 use super::Session;
 use crate::failure::Failure;
 
-/// The result of [`Session::change_in`].
+/// The result of `Session::change_in`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InEpoch<R> {
     /// The command was applied in this entry, with this response.
     Applied(EntryId, R),
-    /// A node does not understand the command: see [`Session::try_change`].
+    /// A node does not understand the command: see `Session::try_change`.
     NotUnderstood,
     /// The command was not sent, because the session belongs to another epoch.
     OtherEpoch,

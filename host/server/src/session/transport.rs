@@ -8,7 +8,7 @@ use std::time::Duration;
 /// The socket, clock and randomness of a [`Session`](crate::Session).
 ///
 /// Sessions use UDP and the system's clock by default. A simulator passes its own implementation to
-/// [`Session::with_transport`](crate::Session::with_transport), and advances virtual time whenever
+/// `Session::with_transport`, and advances virtual time whenever
 /// the session waits.
 pub trait Transport: Send + Sync + UnwindSafe + RefUnwindSafe {
     /// Reads a monotonic clock. The default one keeps running during a suspend on Linux.

@@ -9,8 +9,8 @@ use coracle::{
     Address, EntryId, Epoch, HardState, Incarnation, LogSize, Member, MemberId, Members, NodeId,
     Raft, Saved, Sizes, StateMachine, encode_members,
 };
-use coracle_disk::internal::{Batch, Medium, is_ignored};
-use coracle_disk::{Directory, DiskError, Files, Identity};
+use coracle_disk::internal::is_ignored;
+use coracle_disk::{Batch, Directory, DiskError, Files, Identity, Medium};
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 

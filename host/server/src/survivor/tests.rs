@@ -4,8 +4,7 @@ use coracle::{
     BadSnapshot, Epoch, FoundAloneError, Full, HardState, Incarnation, MemberId, Sink, Sizes,
     Source, Term, encode_members,
 };
-use coracle_disk::Directory;
-use coracle_disk::internal::{Batch, Medium};
+use coracle_disk::{Batch, Directory, Medium};
 use tempfile::TempDir;
 
 use super::*;

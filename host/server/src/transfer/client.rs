@@ -11,7 +11,6 @@ use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use coracle::internal::ClientInternals;
 use coracle::internal::message::{Answer, Message, Request, Want};
 use coracle::internal::wire::{self, Header};
 use coracle::{

@@ -12,8 +12,7 @@ use coracle::{
     HardState, Incarnation, Index, LogSize, Member, MemberId, Members, NodeId, Sizes, Term,
     encode_members,
 };
-use coracle_disk::internal::{Batch, Medium};
-use coracle_disk::{Directory, Identity, Options};
+use coracle_disk::{Batch, Directory, Identity, Medium, Options};
 use coracle_server::internal::address::encode;
 use coracle_server::internal::limits::DATAGRAM_BYTES;
 use coracle_server::internal::{CLUSTER, Roster};

@@ -6,8 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use coracle_server::internal::servers_on;
-use coracle_server::{Keyring, Session};
+use coracle_server::{Keyring, Session, servers_on};
 use coracle_store::Change;
 use coracle_store::lock::{LockOptions, Place};
 

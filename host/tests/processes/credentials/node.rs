@@ -2,8 +2,7 @@
 
 use std::net::SocketAddr;
 
-use coracle_server::internal::servers_on;
-use coracle_server::{Keyring, Session};
+use coracle_server::{Keyring, Session, servers_on};
 use coracle_store::Client;
 use coracle_store::internal::open_locks;
 

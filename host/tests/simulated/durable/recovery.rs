@@ -2,8 +2,7 @@
 
 use std::fs;
 
-use coracle_disk::internal::{Batch, Medium};
-use coracle_disk::{Directory, Options, Recovered};
+use coracle_disk::{Batch, Directory, Medium, Options, Recovered};
 
 use crate::simulated::kit::{Cluster, GAP, eventually, last_index, run};
 

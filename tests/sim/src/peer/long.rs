@@ -1,6 +1,5 @@
 //! Emulates a host that reassembles long commands: every other command grows as it arrives.
 
-use coracle::internal::NodeInternals;
 use coracle::internal::message::{Message, Want};
 use coracle::internal::wire::{self, Header, Route};
 use coracle::{Checksum, ClientRequest, Dropped, Node};

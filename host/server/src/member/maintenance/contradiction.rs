@@ -5,7 +5,6 @@
 
 use std::io;
 
-use coracle::internal::NodeInternals;
 use coracle::{Incarnation, NodeId, StateMachine, Ticks};
 use coracle_disk::{Damage, DiskError, Files};
 
