@@ -39,4 +39,5 @@ mod status;
 mod store;
 mod typed;
 mod unread;
+mod versions;
 mod witness;
