@@ -186,8 +186,8 @@ impl Options {
         }
     }
 
-    /// How long a voter refuses other candidates after hearing a leader (thesis 4.2.3). A leader of
-    /// 0.1.0 build 2 asks for no promise, and relies on the longer time.
+    /// How long a voter refuses other candidates after hearing a leader (thesis 4.2.3). With a lease,
+    /// that is never shorter than a promise.
     #[cfg_attr(target_pointer_width = "64", inline)]
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(crate) fn vote_refusal_time(&self) -> Ticks {

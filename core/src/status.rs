@@ -269,6 +269,14 @@ pub struct StaleCredentials {
 }
 
 impl Status {
+    /// Whether the node's version is too old to share a cluster with this one.
+    #[must_use]
+    pub fn is_outdated(&self) -> bool {
+        // Only a small witness has no member table. It omits its version if there is no room.
+        let is_unknown = self.version == Version::UNREPORTED && self.limits.members.bound == 0;
+        self.version < Version::OLDEST_SUPPORTED && !is_unknown
+    }
+
     /// See [`Raft::contradicted_by`](crate::Raft::contradicted_by).
     #[must_use]
     pub fn contradicted_by(&self) -> Option<NodeId> {

@@ -320,12 +320,6 @@ impl<F: Files> Disk<F> {
         Ok(reader)
     }
 
-    /// Whether [`allow_long_log`](Self::allow_long_log) was called.
-    #[must_use]
-    pub(crate) const fn allows_long_log(&self) -> bool {
-        self.growth.memory.is_some()
-    }
-
     /// Whether the directory had a long log when it was opened. Its node must then be started with
     /// [`raft`](Self::raft) and [`Recovered::replay`], as [`start_node`](Disk::start_node) does.
     #[must_use]

@@ -21,7 +21,6 @@ forward! {
     pub trait DiskInternals[F: Files];
     impl[F: Files] DiskInternals<F> for Disk<F> {
         fn allow_long_log(self: &mut Self, log_bytes: u64);
-        fn allows_long_log(self: &Self) -> bool;
         fn discard_staged(self: &mut Self);
         fn expect_checkpoints(self: &mut Self, bytes: u64);
         fn open_loading(load: Load, files: F, identity: Identity, options: Options, wake: impl Fn() + Send + 'static) -> Result<(Self, Recovered), DiskError>;

@@ -267,6 +267,7 @@ mod tests {
             ("set k --json", "k", "--json", false),
             ("set --json k --ttl", "k", "--ttl", false),
             ("put --keys -1", "--keys", "-1", false),
+            ("set k --server=x", "k", "--server=x", false),
             ("set k ", "k", "", false),
             ("--timeout 1s set k -v", "k", "-v", true),
             ("set --timeout 1s k -v", "k", "-v", true),

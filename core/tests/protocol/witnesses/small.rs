@@ -146,6 +146,7 @@ fn a_witness_leaves_its_version_out_of_a_status_that_would_be_too_long() {
         assert_eq!(status.last, at(term, index));
         assert!(status.is_durable);
         assert_eq!(status.version == Version::CURRENT, has_version, "index {index}");
+        assert!(!status.is_outdated(), "index {index}");
     }
 }
 

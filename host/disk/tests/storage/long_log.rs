@@ -14,9 +14,7 @@ const SLACK: u64 = 2 * MEMORY + 4 * OPTIONS.segment_bytes;
 
 fn allowed() -> Rig {
     let (mut rig, _) = Rig::stepped(OPTIONS);
-    assert!(!rig.disk.allows_long_log());
     rig.disk.allow_long_log(MEMORY);
-    assert!(rig.disk.allows_long_log());
     rig
 }
 

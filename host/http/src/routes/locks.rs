@@ -212,6 +212,7 @@ fn name(uri: &Uri) -> Result<String, Problem> {
 fn wish(uri: &Uri) -> Result<(LockOptions, Duration), Problem> {
     let mut parameters = Parameters::of(uri)?;
     let who = parameters.take("who").unwrap_or_else(|| b"an HTTP client".to_vec());
+    let who = String::from_utf8(who).map_err(|_| Problem::bad("who must be UTF-8"))?;
     let ttl = parameters.span("ttl")?.unwrap_or(DEFAULT_HOLD);
     let wait = parameters.span("wait")?.unwrap_or_default();
     parameters.end()?;
@@ -221,7 +222,7 @@ fn wish(uri: &Uri) -> Result<(LockOptions, Duration), Problem> {
     if wait > MAX_WAIT {
         return Err(Problem::bad(format!("wait must be at most {MAX_WAIT:?}")));
     }
-    Ok((LockOptions::new().who(String::from_utf8_lossy(&who)).span(ttl), wait))
+    Ok((LockOptions::new().who(who).span(ttl), wait))
 }
 
 fn claim(uri: &Uri) -> Result<Claim, Problem> {

@@ -169,11 +169,20 @@ fn is_other_variant<T>(original: &T, copy: &T, bytes: &[u8]) -> bool {
         && !type_name::<T>().starts_with("alloc::borrow::Cow<")
 }
 
+/// Encodes a response. One with marks follows a copy without them.
+///
+/// Sessions drop long responses by their length, so that must be the same on every member, and in
+/// every replay of a log.
 pub fn encode_response(value: &impl Serialize) -> Result<Vec<u8>, String> {
-    Ok(Writer::default().write(value)?.bytes)
+    let writer = Writer::default().write(value)?;
+    if !writer.has_marks {
+        return Ok(writer.bytes);
+    }
+    let mut plain = rmp_serde::Serializer::new(Vec::new()).with_struct_map().with_human_readable();
+    value.serialize(&mut plain).map_err(|error| error.to_string())?;
+    Ok([plain.into_inner(), writer.bytes].concat())
 }
 
-/// Members of 0.1.3, and their snapshots, have a response with marks behind a copy without them.
 pub fn decode_response<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let marked = &bytes[Item::first(bytes)?.bytes.len()..];
     decode(if marked.is_empty() { bytes } else { marked })

@@ -9,8 +9,8 @@ use fundu::{Config, Multiplier, Parser, TimeUnit, TimeUnitsLike};
 /// Units may be in capitals, except for `M`, which means months to other programs.
 ///
 /// # Errors
-/// If a number lacks its unit, or the duration is not a whole number of microseconds within 64
-/// bits. The message shows the accepted forms.
+/// If a number lacks its unit, or the duration, cut to nanoseconds, is not a whole number of
+/// microseconds within 64 bits. The message shows the accepted forms.
 pub fn parse(text: &str) -> Result<Duration, String> {
     if is_number(text) {
         return Err(format!("{text:?} needs a unit, such as {text}s or {text}ms"));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use coracle::{Condition, NodeId, Part, PeerStatus, ProgressStatus, RoleName, Status, Version};
+use coracle::{Condition, NodeId, Part, PeerStatus, ProgressStatus, RoleName, Status};
 use coracle_server::internal::address::place;
 use coracle_server::internal::{
     CauseInternals, Diagnosis, Refusals, WarningInternals, accepted_keys, outdated,
@@ -240,7 +240,7 @@ impl Observed {
             add(Diagnosis::CatchingUp, " is catching up");
         }
         let stores = |status: &Status| status.is_durable;
-        if status.version < Version::OLDEST_SUPPORTED {
+        if status.is_outdated() {
             // Its status may lack the other fields.
             add(Diagnosis::UnsafeVersion, &format!(" {}", outdated(status.version)));
         } else if member.stored == Some(false) && self.statuses.iter().any(stores) {

@@ -163,7 +163,12 @@ fn differences_between_members_are_warnings() {
 
 #[test]
 fn a_version_before_the_previous_release_is_a_warning() {
-    let with = |numbers| judged(3, |it| it.statuses[1].version = Version::new(numbers));
+    let with = |numbers| {
+        judged(3, |it| {
+            it.statuses[1].limits.members.bound = 9;
+            it.statuses[1].version = Version::new(numbers);
+        })
+    };
     assert_eq!(with([0, 1, 0]), "WARNING 1 unsafe_version");
     assert_eq!(with([0, 1, 2]), "WARNING 1 unsafe_version");
     assert_eq!(with([0, 1, 3]), "OK 1");

@@ -58,10 +58,14 @@ pub async fn attempt(clients: &Arc<Clients>, change: &Arc<Change>) -> Result<Out
 
 async fn submit(clients: &Clients, change: &Change) -> Result<Outcome, Problem> {
     let mut link = clients.writer().await?;
-    let versioned = operations::need_versions(&mut link).await?;
+    let versioned = match operations::need_versions(&mut link).await {
+        // A member that is down may hold the store at level 1, where short values can still be set.
+        Err(StoreError::Unsupported) => None,
+        raised => Some(raised?),
+    };
     match operations::change(&mut link, change).await {
         Ok((applied, epoch)) => {
-            Ok(Ok(Done { applied, epoch: (epoch == versioned).then_some(epoch) }))
+            Ok(Ok(Done { applied, epoch: versioned.filter(|it| *it == epoch) }))
         }
         Err(CommandError { error: StoreError::Unmet { condition, version }, .. }) => {
             let key = change.conditions.get(condition).map_or_default(|(key, _)| key.clone());

@@ -39,6 +39,11 @@ impl Survey {
         self.statuses = Task::NONE;
     }
 
+    /// Makes the next round due at this time.
+    pub const fn postpone(&mut self, to: Ticks) {
+        self.ask_at = to;
+    }
+
     /// Makes the next round due no later than this.
     pub fn ask_by(&mut self, at: Ticks) {
         self.ask_at = self.ask_at.min(at);

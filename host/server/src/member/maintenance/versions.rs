@@ -1,53 +1,48 @@
 //! Warns of members whose version is too old to share a cluster with this one.
 
-use coracle::{Member, NodeId, StateMachine, Status, Ticks, Version};
+use std::collections::BTreeSet;
+
+use coracle::{Index, NodeId, StateMachine, Ticks};
 use log::warn;
 
-use crate::inquiry::{BRIEFLY, Inquiries, Statuses, Task};
+use super::survey::Survey;
+use crate::inquiry::{Inquiries, Statuses};
 use crate::member::contacts::Contacts;
 use crate::platform::HostNode;
 use crate::report::warnings::outdated;
 
-/// Asks each other member for its version, until it has answered once.
+/// Asks the other members soon after they change, and then now and again, since one may be rolled back.
 pub struct Versions {
-    inquiries: Inquiries,
-    answered: Vec<NodeId>,
-    ask_at: Ticks,
-    /// The time between two rounds. It doubles, since a member may be away for years.
-    pause: Ticks,
-    statuses: Task<Statuses>,
+    survey: Survey,
+    /// The configuration whose members were asked last.
+    configuration: Option<Index>,
+    /// The members that were outdated when they last answered.
+    reported: BTreeSet<NodeId>,
 }
 
 impl Versions {
     pub const fn new(inquiries: Inquiries) -> Self {
-        let (ask_at, pause) = (FIRST_PAUSE, FIRST_PAUSE);
-        Self { inquiries, answered: Vec::new(), ask_at, pause, statuses: Task::NONE }
+        let mut survey = Survey::new(inquiries, INTERVAL);
+        survey.postpone(Ticks::NEVER);
+        Self { survey, configuration: None, reported: BTreeSet::new() }
     }
 
     pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, contacts: &Contacts, now: Ticks) {
-        for status in self.statuses.poll().iter().flat_map(Statuses::values) {
-            self.on_status(status);
+        let configuration = Some(node.raft().configuration().index);
+        if std::mem::replace(&mut self.configuration, configuration) != configuration {
+            self.survey.ask_by(now.plus(DELAY));
         }
-        if now < self.ask_at || self.statuses.is_running() {
-            return;
-        }
-        let is_open = |it: &Member| !self.answered.contains(&it.member.id);
-        let (asked, inquiries) = (contacts.others(node, is_open), self.inquiries.clone());
-        self.pause =
-            if asked.is_empty() { FIRST_PAUSE } else { self.pause.times(2).min(LONGEST_PAUSE) };
-        self.ask_at = now.plus(self.pause);
-        if !asked.is_empty() {
-            self.statuses = Task::new(async move { inquiries.statuses_of(&asked, BRIEFLY).await });
-        }
-    }
-
-    fn on_status(&mut self, status: &Status) {
-        self.answered.push(status.member.id);
-        if status.version < Version::OLDEST_SUPPORTED {
-            warn!("Node {} {}", status.member.id, outdated(status.version));
+        let statuses = self.survey.poll(now, || contacts.others(node, |_| true));
+        for status in statuses.iter().flat_map(Statuses::values) {
+            if !status.is_outdated() {
+                self.reported.remove(&status.member.id);
+            } else if self.reported.insert(status.member.id) {
+                warn!("Node {} {}", status.member.id, outdated(status.version));
+            }
         }
     }
 }
 
-const FIRST_PAUSE: Ticks = Ticks(1_000_000);
-const LONGEST_PAUSE: Ticks = Ticks(600_000_000);
+/// Lets the members start, and learn each other's addresses.
+const DELAY: Ticks = Ticks(1_000_000);
+const INTERVAL: Ticks = Ticks(60_000_000);

@@ -106,10 +106,8 @@ fn survives<T: Debug + PartialEq + Serialize + DeserializeOwned>(value: T) {
     value.serialize(&mut plain).unwrap();
     let has_marks = Item::first(&bytes).unwrap().has_marks;
     assert_eq!(bytes.starts_with(&unmarked), !has_marks, "it is plain MessagePack");
-    if has_marks {
-        let of_0_1_3 = [unmarked, encode_response(&value).unwrap()].concat();
-        assert_eq!(decode_response::<T>(&of_0_1_3), Ok(value));
-    } else {
+    assert!(encode_response(&value).unwrap().starts_with(&unmarked));
+    if !has_marks {
         assert_eq!(understand(&unmarked, &[]), Ok(value));
     }
 }
