@@ -6,7 +6,7 @@ use std::path::Path;
 
 use clap::{CommandFactory as _, Parser as _};
 use coracle_machines::store::{Command, MAX_VALUE_BYTES};
-use coracle_server::internal::decode_token;
+use coracle_server::decode_token;
 use coracle_store::{Mutation, Precondition};
 
 use super::arguments::{

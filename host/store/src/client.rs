@@ -18,15 +18,15 @@ mod watch;
 use std::fmt;
 
 use coracle::Epoch;
-use coracle_server::Session;
 use coracle_server::internal::SessionInternals;
+use coracle_server::{Failure, Session, decode_token};
 
-use crate::{Applied, Change, StoreError};
+use crate::{Applied, Change, StoreError, direct};
 use fallback::Fallback;
 use progress::Progress;
 pub(crate) use session::another;
 use session::ask;
-use transport::{CommandError, complete};
+use transport::{CommandError, Request, Transport, complete};
 
 pub use clock::Until;
 pub use lease::{LeaseGuard, LeaseKeeper};
@@ -78,7 +78,7 @@ pub struct Client {
     pub(crate) session: Session,
     /// The epoch that is known to be at level 2.
     versioned: Option<Epoch>,
-    /// The token of the caller's last command, if its outcome is unknown.
+    /// The token of the caller's last change, while its outcome is unknown.
     token: Option<String>,
     /// Called with the bytes of a long value transferred so far, and its total.
     progress: Progress,
@@ -128,21 +128,37 @@ impl Client {
         Ok(self.keep_token(result)?.0)
     }
 
-    /// Resends the change whose outcome is unknown. If it has already taken effect, this returns
-    /// the original result without applying it again.
+    /// Resends the last change, if its outcome is unknown. If it has already taken effect, this
+    /// returns the original result without applying it again.
+    ///
+    /// Call it soon. After reads, it acts as [`resume`](Self::resume) does. After another command,
+    /// such as a new lease, the cluster may have dropped the result, and the outcome stays unknown.
     ///
     /// # Errors
     /// As for [`change`](Self::change), and [`StoreError::NothingToRetry`].
     pub fn retry(&mut self) -> Result<Applied, StoreError> {
-        if self.token.is_none() {
-            return Err(StoreError::NothingToRetry);
+        let token = self.token.clone().ok_or(StoreError::NothingToRetry)?;
+        if self.session.token_with(&direct::substitute()).as_ref() != Some(&token) {
+            return self.resume(&token);
         }
         let result = self.session.retry().map_err(StoreError::from);
         self.keep_token(self.outcome(result))?.applied()
     }
 
+    /// Retries the change of a [token](Self::token), which may be from another process. It takes
+    /// effect at most once.
+    ///
+    /// # Errors
+    /// As for [`change`](Self::change), and if the token is incomplete.
+    pub fn resume(&mut self, token: &str) -> Result<Applied, StoreError> {
+        let ticket = decode_token(token).map_err(Failure::refused)?;
+        // On this session's socket, a late reply to a later command could pass for the answer.
+        let result = complete(Self::new(self.another()?).submit(Request::Resume(ticket)));
+        self.keep_token(result)?.applied()
+    }
+
     /// A token with which another process can retry the change whose outcome is unknown, if there
-    /// is one. Decode it and pass it to [`Session::resume`].
+    /// is one. Pass it to [`resume`](Self::resume).
     ///
     /// If a change exceeds a datagram, its token yields the change's result, or else ensures that
     /// the change never takes effect.
@@ -158,6 +174,11 @@ impl Client {
     /// [`StoreError::Unsupported`] unless all members support that level.
     pub fn need_versions(&mut self) -> Result<(), StoreError> {
         complete(operations::need_versions(self)).map(drop)
+    }
+
+    /// Like [`change`](Self::change), for a step of another operation, which `retry` must not repeat.
+    pub(crate) fn step(&mut self, change: &Change) -> Result<Applied, StoreError> {
+        Ok(complete(operations::change(self, change)).map_err(|failed| failed.error)?.0)
     }
 
     fn keep_token<T>(&mut self, result: Result<T, CommandError>) -> Result<T, StoreError> {

@@ -64,7 +64,7 @@ impl<'a> Sweep<'a> {
 
     /// Deletes all remaining keys at once, unless they are too many.
     fn finish(&self, client: &mut Client) -> Result<Option<Applied>, StoreError> {
-        match client.change(&Change::new().delete_prefix(self.prefix)) {
+        match client.step(&Change::new().delete_prefix(self.prefix)) {
             Ok(last) => {
                 let deleted = last.deleted.map(|it| it + self.deleted as u64);
                 Ok(Some(Applied { deleted, ..last }))
@@ -89,7 +89,7 @@ impl<'a> Sweep<'a> {
                 self.after = None;
                 break;
             };
-            match client.change(&items.iter().fold(Change::new(), with_deletion)) {
+            match client.step(&items.iter().fold(Change::new(), with_deletion)) {
                 Ok(applied) => {
                     let short = items.iter().filter(|it| it.key.len() <= MAX_KEY_BYTES);
                     let long = applied.deleted.and_then(|it| usize::try_from(it).ok());

@@ -105,8 +105,7 @@ impl Client {
     /// # Errors
     /// If the cluster refuses or does not answer. A lease granted without an answer simply expires.
     pub fn lease(&mut self, span: Duration) -> Result<LeaseId, StoreError> {
-        let result = complete(operations::lease(self, span));
-        self.keep_token(result)
+        complete(operations::lease(self, span)).map_err(|failed| failed.error)
     }
 
     /// Renews a lease, and returns how long it is valid, or `None` if it has expired.
@@ -122,8 +121,7 @@ impl Client {
     /// # Errors
     /// If the cluster does not answer, and [`StoreError::LeaseOfLock`].
     pub fn release(&mut self, lease: LeaseId) -> Result<bool, StoreError> {
-        let result = complete(operations::release(self, lease));
-        self.keep_token(result)
+        complete(operations::release(self, lease)).map_err(|failed| failed.error)
     }
 }
 

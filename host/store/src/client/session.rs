@@ -50,8 +50,6 @@ impl Transport for Client {
     }
 
     async fn submit(&mut self, request: Request) -> Result<Committed, CommandError> {
-        // The session gives up the command that the last token stood for.
-        self.token = None;
         let result = match request {
             Request::Command { bytes, epoch, needs_copies } => {
                 if !needs_copies {

@@ -81,7 +81,7 @@ pub fn release_places(client: &mut Client, name: &str, who: &str) -> Result<(), 
     let Some(prefix) = line(name) else { return Ok(()) };
     for place in client.list(prefix, |_| {})?.items {
         if place.value.whole() == Some(who.as_bytes()) {
-            client.change(&Change::new().delete(place.key))?;
+            client.step(&Change::new().delete(place.key))?;
         }
     }
     Ok(())

@@ -22,7 +22,7 @@ pub fn open_locks(client: &mut Client, date: SystemTime) -> Result<(), StoreErro
     let epoch = complete(operations::need_versions(client))?;
     let date = date.duration_since(UNIX_EPOCH).unwrap_or_default();
     let marker = Marker { epoch, base: date.as_secs().saturating_mul(1 << DATE_BITS) };
-    match client.change(&Change::new().if_absent(MARKER).set(MARKER, marker.encode())) {
+    match client.step(&Change::new().if_absent(MARKER).set(MARKER, marker.encode())) {
         Ok(_) | Err(StoreError::Unmet { .. }) => Ok(()),
         Err(error) => Err(error),
     }

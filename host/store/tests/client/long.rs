@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use coracle::internal::message::{Answer, Message, Reply};
 use coracle_machines::store::MAX_VALUE_BYTES;
-use coracle_server::internal::decode_token;
 use coracle_server::internal::limits::{COMMAND_BYTES, SHORT_BYTES};
-use coracle_store::internal::direct;
 use coracle_store::{
     Applied, Change, Client, EventKind, Refusal, STANDARD_CAPACITY, Store, StoreError,
 };
@@ -79,10 +77,7 @@ fn a_transaction_is_limited_by_its_size_alone_and_a_watcher_sees_a_prefix_delete
 }
 
 fn resume(cluster: &Cluster, token: &str) -> Result<Applied, StoreError> {
-    let ticket = decode_token(token).unwrap();
-    let (command, (entry, response)) = patient(cluster).session().resume(&ticket).unwrap();
-    assert!(direct::is_substitute(&command));
-    direct::applied(entry, response)
+    patient(cluster).resume(token)
 }
 
 #[test]

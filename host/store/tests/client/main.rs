@@ -20,7 +20,7 @@ use coracle_server::Server;
 use coracle_server::internal::address::loopback;
 use coracle_store::internal::{health, lease_index};
 use coracle_store::{
-    Change, Content, Cursor, EventKind, STANDARD_CAPACITY, Store, StoreError, Watch,
+    Change, Client, Content, Cursor, EventKind, STANDARD_CAPACITY, Store, StoreError, Watch,
 };
 use coracle_udp::waiting::SetOnDrop;
 
@@ -136,6 +136,36 @@ fn watchers_and_leases_outlive_a_leader() {
     lease.release();
     assert_eq!(next(&mut watch), ("mine".to_owned(), EventKind::Deleted));
     assert_eq!(client.value("mine"), Ok(None));
+}
+
+#[test]
+fn a_retry_after_other_calls_is_still_about_the_change() {
+    let cluster = Cluster::start();
+    let mut client = cluster.client();
+    let lose = |client: &mut Client, calls: &dyn Fn(&mut Client)| {
+        client.session().limit(Duration::from_millis(500));
+        cluster.is_mute.store(true, Ordering::SeqCst);
+        calls(client);
+        cluster.is_mute.store(false, Ordering::SeqCst);
+        client.session().limit(Duration::from_secs(30));
+    };
+    let take = Change::new().if_absent("job").set("job", "ann");
+    client.need_versions().unwrap();
+
+    lose(&mut client, &|client| assert!(client.change(&take).unwrap_err().is_unknown()));
+    client.read("job").unwrap();
+    let applied = client.retry().unwrap();
+    assert_eq!(client.read("job").unwrap().unwrap().version, applied.version());
+    // The next command is not taken for a copy of an earlier one.
+    client.change(&Change::new().set("other", "1")).unwrap();
+    assert_eq!(client.value("other"), Ok(Some(b"1".to_vec())));
+
+    lose(&mut client, &|client| {
+        assert!(client.change(&take).unwrap_err().is_unknown());
+        client.lease(Duration::from_secs(60)).unwrap_err();
+    });
+    let error = client.retry().expect_err("the job is taken, whatever became of the lease");
+    assert!(error.is_unknown() || matches!(error, StoreError::Unmet { .. }), "{error}");
 }
 
 #[test]
