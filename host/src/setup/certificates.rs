@@ -142,8 +142,10 @@ fn own_end(pem: &str, key: &KeyPair) -> Option<Duration> {
     is_own.then(|| fields.validity().not_after.to_unix_duration())
 }
 
+/// This command writes one certificate per file, so a chain is somebody else's work.
 fn parse(text: &str) -> Option<x509_cert::Certificate> {
-    x509_cert::Certificate::from_der(pem::parse(text).ok()?.contents()).ok()
+    let [only] = pem::parse_many(text).ok()?.try_into().ok()?;
+    x509_cert::Certificate::from_der(only.contents()).ok()
 }
 
 fn parameters(

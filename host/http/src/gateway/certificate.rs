@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use coracle_server::internal::Staleness;
+use coracle_server::internal::unicode::Transcoder;
 use log::warn;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
@@ -231,7 +232,7 @@ pub fn read_chain(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
     if is_der(&bytes) {
         return Ok(vec![bytes.into()]);
     }
-    let text = text(&bytes)?;
+    let text = pem_text(&bytes)?;
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let certificates = certificates.map_err(|error| invalid(format!("it is damaged: {error}")))?;
     if certificates.is_empty() {
@@ -250,7 +251,7 @@ pub fn read_key(path: &Path) -> io::Result<PrivateKeyDer<'static>> {
     if is_der(&bytes) {
         return PrivateKeyDer::try_from(bytes).map_err(|why| invalid(why.to_owned()));
     }
-    let text = text(&bytes)?;
+    let text = pem_text(&bytes)?;
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
         let why = if text.contains("ENCRYPTED") {
             "it needs a passphrase: `openssl pkey -in OLD -out NEW` writes the key without one"
@@ -264,6 +265,13 @@ pub fn read_key(path: &Path) -> io::Result<PrivateKeyDer<'static>> {
 #[expect(deprecated, reason = "what replaces it builds for fewer machines")]
 pub fn provider() -> CryptoProvider {
     ring::default_provider()
+}
+
+/// The parser ignores what surrounds the PEM blocks, where OpenSSL writes names in Latin-1. Only a
+/// file without a block has to be text.
+fn pem_text(bytes: &[u8]) -> io::Result<String> {
+    let lenient = io::read_to_string(Transcoder::new(bytes))?.replace('\u{feff}', "");
+    if lenient.contains("-----BEGIN ") { Ok(lenient) } else { text(bytes) }
 }
 
 /// DER starts with the tag of an ASN.1 sequence.

@@ -71,8 +71,8 @@ pub enum Tokens {
     /// One per line of a file, which is reloaded when it changes. `operator` before a token also
     /// allows backups, and `monitor` allows only status, health and metrics.
     File(PathBuf),
-    /// The [`token`](crate::token), [`operator_token`](crate::operator_token) or
-    /// [`monitor_token`](crate::monitor_token) of any of these keys.
+    /// The tokens that `coracle key http`, `http-operator` and `http-monitor` print for any of these
+    /// keys.
     Keys(Keyring),
 }
 

@@ -143,6 +143,9 @@ fn files_of_other_systems_are_understood_and_wrong_ones_named() {
     fs::write(chain, format!("\u{feff}{good_chain}\u{feff}{}", made().0)).unwrap();
     fs::write(key, format!("\u{feff}{good_key}")).unwrap();
     assert!(open(&files.certificate, &[]).is_ok(), "it may have byte-order marks");
+    fs::write(chain, [b"friendlyName: Z\xfcrich\n", good_chain.as_bytes(), b"\0"].concat())
+        .unwrap();
+    assert!(open(&files.certificate, &[]).is_ok(), "anything may surround the blocks");
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
     fs::write(chain, utf16(&format!("\u{feff}{good_chain}"))).unwrap();
     assert!(open(&files.certificate, &[]).is_ok(), "it may be in UTF-16");
