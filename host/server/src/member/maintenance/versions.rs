@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use coracle::{Index, NodeId, StateMachine, Ticks};
+use coracle::{Address, Epoch, Index, NodeId, StateMachine, Ticks};
 use log::warn;
 
 use super::survey::Survey;
@@ -14,8 +14,8 @@ use crate::report::warnings::outdated;
 /// Asks the other members soon after they change, and then now and again, since one may be rolled back.
 pub struct Versions {
     survey: Survey,
-    /// The configuration whose members were asked last.
-    configuration: Option<Index>,
+    /// The configuration and the epoch whose members were asked last.
+    asked: Option<(Index, Epoch)>,
     /// The members that were outdated when they last answered.
     reported: BTreeSet<NodeId>,
 }
@@ -24,15 +24,21 @@ impl Versions {
     pub const fn new(inquiries: Inquiries) -> Self {
         let mut survey = Survey::new(inquiries, INTERVAL);
         survey.postpone(Ticks::NEVER);
-        Self { survey, configuration: None, reported: BTreeSet::new() }
+        Self { survey, asked: None, reported: BTreeSet::new() }
     }
 
     pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, contacts: &Contacts, now: Ticks) {
-        let configuration = Some(node.raft().configuration().index);
-        if std::mem::replace(&mut self.configuration, configuration) != configuration {
+        let raft = node.raft();
+        let current = (raft.configuration().index, raft.hard_state().epoch);
+        if self.asked.replace(current) != Some(current) {
             self.survey.ask_by(now.plus(DELAY));
         }
-        let statuses = self.survey.poll(now, || contacts.others(node, |_| true));
+        let locate = |id| Some((id, contacts.locate(id, &Address::EMPTY)?.remote));
+        let statuses = self.survey.poll(now, || match raft.is_witness() {
+            // It has no member list.
+            true => raft.peers().filter_map(|peer| locate(peer.member.id)).collect(),
+            false => contacts.others(node, |_| true),
+        });
         for status in statuses.iter().flat_map(Statuses::values) {
             if !status.is_outdated() {
                 self.reported.remove(&status.member.id);
