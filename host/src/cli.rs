@@ -458,7 +458,7 @@ impl Cli {
 /// What follows the key of `client set`, which takes the place of the program's name. It has fewer
 /// options than `set`, so that a value such as `--ttl` stays a value.
 #[derive(Parser)]
-#[command(bin_name = "coracle client set KEY", mut_arg("servers", |it| it.alias(None)))]
+#[command(bin_name = "coracle client set KEY")]
 struct AfterKey {
     #[arg(allow_hyphen_values = true)]
     value: Option<String>,
