@@ -424,12 +424,13 @@ pub mod node_setup {
 pub mod polling {
     pub use crate::destination::Destination;
     pub use crate::log::{Entry, EntryKind, LogError};
+    pub use crate::message::{Request, Want};
     pub use crate::raft::{
         Apply, BufferTooSmall, ClientRequest, Dropped, Install, Output, Persist, Piece,
         ProposalFate, ProposeError, ReadError, ReadId, Reads, Received, SendChunk, Transmit,
         Violation,
     };
-    pub use crate::wire::DecodeError;
+    pub use crate::wire::{ClientRoute, DecodeError};
     pub use crate::witness::{WITNESS_RECORD, WitnessEvent};
 }
 

@@ -72,7 +72,7 @@ impl Request {
             Self::Command(_) | Self::Retry(_) => client.session().token(),
             // It would retry only one step.
             Self::DeleteInSteps { .. } => None,
-            _ => client.token(),
+            _ => client.token().or_else(|| client.session().token()),
         }
     }
 

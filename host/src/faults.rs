@@ -41,7 +41,7 @@ pub struct SharedFaults {
     are_counted: bool,
     /// Observes datagrams while reporting is on.
     #[cfg(feature = "http")]
-    pub tap: coracle_http::Tap,
+    pub tap: coracle_http::internal::Tap,
 }
 
 impl SharedFaults {
@@ -50,7 +50,7 @@ impl SharedFaults {
             faults: Arc::new(Mutex::new(faults)),
             are_counted,
             #[cfg(feature = "http")]
-            tap: coracle_http::Tap::default(),
+            tap: coracle_http::internal::Tap::default(),
         }
     }
 

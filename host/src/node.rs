@@ -29,14 +29,12 @@ use std::time::Duration;
 use coracle::{Epoch, StateMachine, Timing};
 use coracle_disk::DiskError;
 #[cfg(feature = "http")]
-use coracle_http::Tap;
+use coracle_http::internal::Tap;
 use coracle_machines::store::{Query, Response};
 use coracle_server::address::listen_address;
 use coracle_server::internal::address::address_like;
-use coracle_server::internal::{
-    Elsewhere, Roster, ServerInternals, StepsInternals, ThreadMachine, Traffic,
-};
-use coracle_server::{End, Failure, Handle, Server};
+use coracle_server::internal::{Elsewhere, Roster, ServerInternals, StepsInternals, Traffic};
+use coracle_server::{End, Failure, Handle, Server, ThreadMachine};
 use coracle_store::internal::StoreSettings as _;
 use coracle_store::{Store, Watches};
 use log::{Level, info, log, warn};

@@ -4,8 +4,8 @@
 //! delay heartbeats. The node's own snapshots are written on a further thread, so that they do not
 //! delay acknowledgements. So is a leader's snapshot, as its pieces arrive.
 //! Below that, [`Medium`] is synchronous: data is durable when a call returns. It runs on
-//! [`Files`], which is a real [`Directory`] or a test's simulation. The module `format` defines
-//! every record.
+//! [`Files`], which is a real [`Directory`] or a test's simulation. The manual's page on
+//! storage defines every record.
 //!
 //! Acknowledged data survives a crash of the process or of the machine; unacknowledged data may or
 //! may not. If anything is missing or damaged, the node refuses to start, and reports the file and

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coracle::{Member, NodeId, Part};
-use coracle_server::internal::HostNode;
+use coracle_server::HostNode;
 use coracle_server::internal::address::place;
 use coracle_store::internal::direct;
 use coracle_store::{Change, Store};

@@ -8,7 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coracle_http::{Grant, Peer, Protocol, Stream};
+use coracle_http::internal::{Grant, Peer, Protocol, Stream};
 use futures_util::stream::{self, StreamExt as _};
 use http_body_util::{Full, StreamBody};
 use hyper::body::{Frame, Incoming};

@@ -7,8 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use coracle::Epoch;
-use coracle_server::Handle;
-use coracle_server::internal::HostNode;
+use coracle_server::{Handle, HostNode};
 use coracle_store::Store;
 use coracle_store::internal::WatchIndex;
 use coracle_store::internal::mvcc::{KeyRange, Keyspace as _, Revision, Update};

@@ -3,7 +3,7 @@
 use std::task::{Context, Poll};
 
 use bytes::{Buf as _, Bytes};
-use coracle_http::Lane;
+use coracle_http::internal::Lane;
 use futures_util::stream::{self, Fuse};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use http_body_util::StreamBody;

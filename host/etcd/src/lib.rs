@@ -60,7 +60,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_http::{Batcher, Gateway, Settings, Stream};
+use coracle_http::internal::{Batcher, Stream};
+use coracle_http::{Gateway, Settings};
 use coracle_server::Handle;
 use coracle_store::Store;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use coracle::Epoch;
 use coracle_machines::store::Response;
-use coracle_server::internal::{HandleInternals, HostNode, Submission, Submitted};
-use coracle_server::{Handle, View};
+use coracle_server::internal::{HandleInternals, Submission, Submitted};
+use coracle_server::{Handle, HostNode, View};
 use coracle_store::internal::mvcc::{Command, Keyspace as _};
 use coracle_store::{Refusal, Store};
 use tokio::sync::{Semaphore, watch};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_http::{Grant, Lane, Peer};
+use coracle_http::internal::{Grant, Lane, Peer};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use prost::Message;
 use tokio::select;

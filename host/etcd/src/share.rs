@@ -8,7 +8,7 @@ use std::ops::Add;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use coracle_http::{Lane, Peer, Reservation};
+use coracle_http::internal::{Lane, Peer, Reservation};
 use coracle_store::internal::mvcc::Item;
 
 use crate::error::{self, Error, Result};

@@ -1,8 +1,8 @@
 //! An HTTP API for a coracle cluster: the store, locks, probes, metrics and a live page.
 //!
-//! **This crate is part of the `coracle` program.** Only what its README shows is meant for other
-//! programs: [`Gateway::start`] with its [`Settings`], and a [`Backend`]'s `session` and `member`. All
-//! else is internal, and may change in any release.
+//! **This crate is part of the `coracle` program.** Other programs may rely on [`Gateway::start`] with
+//! its [`Settings`], and on a [`Backend`]'s `session` and `member`. The other methods may change in any
+//! release.
 //!
 //! A [`Gateway`] serves HTTP on its own thread, next to a node or a local cluster. If its
 //! [`Backend`] provides a [member](Backend::member), the store's requests go straight to it.
@@ -45,7 +45,9 @@ mod budget;
 mod clients;
 mod expiry;
 mod gateway;
-pub mod integer;
+mod integer;
+#[doc(hidden)]
+pub mod internal;
 mod live;
 mod reply;
 mod routes;
@@ -55,12 +57,4 @@ mod sightings;
 mod simulation;
 
 pub use backend::Backend;
-pub use batcher::Batcher;
-pub use budget::Reservation;
-pub use gateway::{
-    Busy, Certificate, Ending, Gateway, Peer, Protocol, Settings, Stream, Tokens, monitor_token,
-    operator_token, token,
-};
-pub use gateway::{Grant, Lane, read_chain, read_key};
-pub use scene::{Actor, Fate, Scene};
-pub use sightings::{Report, Sightings, Tap};
+pub use gateway::{Certificate, Gateway, Settings, Tokens};

@@ -5,7 +5,7 @@ pub(crate) mod batch;
 mod bookmarks;
 mod builder;
 mod checkpoints;
-pub(crate) mod commands;
+mod commands;
 mod engine;
 mod handle;
 mod keeper;
@@ -21,7 +21,7 @@ use serde::de::DeserializeOwned;
 
 pub use batch::{Batch, Bookmark};
 pub use builder::Builder;
-use commands::Commands;
+pub use commands::Commands;
 pub use handle::DatabaseHandle;
 pub use recovery::{recover, restore};
 pub use rows::{Export, Import};

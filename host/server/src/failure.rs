@@ -17,7 +17,7 @@ pub enum Failure {
 }
 
 /// The cause of a [`Failure`]: a [`Reason`] for programs, and a message, which `Display` writes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Why {
     reason: Reason,
     message: String,
@@ -121,6 +121,13 @@ impl From<String> for Why {
 impl From<&str> for Why {
     fn from(message: &str) -> Self {
         Reason::Other.because(message)
+    }
+}
+
+/// People read this too, when `main` returns the failure.
+impl fmt::Debug for Why {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {:?}", self.reason, self.to_string())
     }
 }
 

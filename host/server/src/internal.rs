@@ -17,8 +17,7 @@ use serde::de::DeserializeOwned;
 
 pub use crate::addressing::roster::{Naming, Peer, Roster};
 use crate::database::batch::Apply;
-pub use crate::database::commands::Commands;
-use crate::database::{Batch, Bookmark, Export, Import};
+use crate::database::{Batch, Bookmark, Commands, Export, Import};
 pub use crate::datagram::Endpoint;
 pub use crate::datagram::filter::{Filter, Way};
 pub use crate::datagram::seal::FastChecksum;
@@ -33,15 +32,13 @@ pub use crate::keys::reload::{FileWatch, Staleness};
 pub use crate::keys::sealing::{Addressee, ClientSealing, Sealing, Transmit};
 pub use crate::keys::strangers::is_of_member;
 pub use crate::member::inbox::Inbox;
-pub use crate::member::{Member, Questions, contradicted_by, time_to_hear};
-pub use crate::platform::{
-    CLUSTER, Host, HostClient, HostNode, ThreadMachine, client, patient_client, restore_stored,
-};
+pub use crate::member::{Member, contradicted_by, time_to_hear};
+pub use crate::platform::{CLUSTER, Host, HostClient, client, patient_client, restore_stored};
 pub use crate::report::diagnosis::{Diagnosis, Urgency};
 pub use crate::report::warnings::outdated;
 pub use crate::report::{Elsewhere, accepted_keys};
+use crate::service::Replica;
 pub use crate::service::envelope::{Envelope, Reply};
-pub use crate::service::replica::Replica;
 pub use crate::service::trials::{changes, changes_for, convert, round_trip};
 pub use crate::session::{Courier, Delivery, InEpoch, Transport};
 pub use crate::shell::clock::system_clock;
@@ -51,7 +48,6 @@ pub use crate::shell::speed::TimeScale;
 pub use crate::storage::{HostStorage, STAGING, members};
 pub use crate::survivor::{Recovery, move_up, survivor};
 pub use crate::text::entries::{Describe, content};
-pub use crate::text::token::decode as decode_token;
 pub use crate::text::{duration, unicode};
 pub use crate::witness::Anything;
 use crate::*;

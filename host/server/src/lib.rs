@@ -38,7 +38,7 @@
 //! | your [`Service`] | [`ServiceHandle`] | [`Remote`] |
 //! | your [`Database`] | [`DatabaseHandle`] | [`database::Remote`] |
 //! | your [`coracle::StateMachine`] | [`Handle`] | [`Session`], which blocks |
-//! | the store of `coracle node` | `coracle_store::Client` | `coracle_store::Client`, which blocks |
+//! | the store of `coracle node` | `coracle_store::Client`, which blocks | the same |
 //! | any state machine, and you do the I/O | [`coracle::Caller`] | [`coracle::MachineClient`], or [`coracle::Client`] for plain bytes |
 //!
 //! All of them retry, and a retried command takes effect once. Those in the last row need neither
@@ -124,19 +124,24 @@ mod words;
 mod worker;
 
 pub use addressing::roster::servers_on;
+/// The core, for the types that this crate returns, such as [`coracle::Status`].
+pub use coracle;
 pub use database::{Database, DatabaseHandle};
 pub use failure::{Failure, Reason, Why};
 pub use handle::pending::Pending;
 pub use handle::view::View;
 pub use handle::{End, Handle};
 pub use keys::keyring::Keyring;
+pub use member::Questions;
 #[doc(no_inline)]
 pub use monitoring::*;
+pub use platform::{HostNode, ThreadMachine};
 pub use server::Server;
 pub use service::{Remote, Service, ServiceHandle};
 pub use session::Session;
 pub use shell::steps::Steps;
 pub use survivor::{Restore, recover};
+pub use text::token::decode as decode_token;
 pub use witness::Witness;
 
 /// Socket addresses from text.

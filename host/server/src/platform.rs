@@ -44,7 +44,8 @@ pub type HostNode<M> =
 pub type HostClient =
     Client<SocketAddr, FastChecksum, ChaCha8Rng, MAX_NODES, { DATAGRAM_BYTES as usize }>;
 
-/// A state machine that can run on its own thread.
+/// A state machine that can run on its own thread: any that is `Send` and `'static`, with a `Send`
+/// response.
 pub trait ThreadMachine: StateMachine<Response: Send> + Send + 'static {}
 
 impl<M: StateMachine<Response: Send> + Send + 'static> ThreadMachine for M {}

@@ -17,7 +17,7 @@ mod legacy;
 mod pipeline;
 mod reading;
 mod remote;
-pub(crate) mod replica;
+mod replica;
 mod run;
 mod samples;
 pub(crate) mod trials;
@@ -40,7 +40,7 @@ pub(crate) use envelope::{Envelope, Reply};
 pub use handle::ServiceHandle;
 pub use leadership::Leadership;
 pub use remote::Remote;
-pub(crate) use replica::Replica;
+pub use replica::Replica;
 pub(crate) use run::Run;
 pub(crate) use worker::ServiceWorker;
 

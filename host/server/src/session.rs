@@ -274,7 +274,7 @@ impl Session {
 
     /// Resumes a ticket's command in its original session, and returns the command with its result.
     /// It takes effect at most once. Later commands open a new session, since the issuer may still use
-    /// that one.
+    /// that one. [`decode_token`](crate::decode_token) turns a token into its ticket.
     ///
     /// # Errors
     /// As [`Session::change`].

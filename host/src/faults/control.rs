@@ -12,8 +12,8 @@ use std::net::SocketAddr;
 use std::ops::ControlFlow;
 
 use coracle::{EntryId, Index, ProposeError, Term};
-use coracle_server::End;
-use coracle_server::internal::{StepsInternals, ThreadMachine};
+use coracle_server::internal::StepsInternals;
+use coracle_server::{End, ThreadMachine};
 use log::info;
 
 use super::order::{Order, parse_line};

@@ -1,7 +1,7 @@
 //! Traffic reports of a controlled node: lines on standard output that hold `saw` and a JSON
 //! object. Programs that do not know them ignore them.
 
-use coracle_http::Report;
+use coracle_http::internal::Report;
 use log::debug;
 
 use super::SharedFaults;

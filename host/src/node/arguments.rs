@@ -15,10 +15,10 @@ use std::time::Duration;
 use clap::{ArgGroup, Args};
 use coracle::{NodeId, Timing};
 use coracle_server::address::listen_address;
+use coracle_server::internal::Roster;
 use coracle_server::internal::address::address_like;
 use coracle_server::internal::limits::MAX_NODES;
-use coracle_server::internal::{Roster, ThreadMachine};
-use coracle_server::{Server, Witness};
+use coracle_server::{Server, ThreadMachine, Witness};
 use num_bigint::BigInt;
 
 use crate::faults::FaultArguments;

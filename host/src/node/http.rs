@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use clap::{ArgGroup, Args};
 use coracle::Server;
-use coracle_http::{Backend, Certificate, Ending, Gateway, Settings, Tokens};
+use coracle_http::internal::Ending;
+use coracle_http::{Backend, Certificate, Gateway, Settings, Tokens};
 use coracle_server::Session;
 use coracle_server::address::listen_address;
 use coracle_server::internal::address::from_here;

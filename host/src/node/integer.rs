@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use coracle::StateMachine as _;
 use coracle_http::Gateway;
-use coracle_http::integer::{self, Changed, Integer, Waiting};
+use coracle_http::internal::integer::{self, Changed, Integer, Waiting};
 use coracle_machines::store::{Command, Query, Response};
 use coracle_server::internal::Roster;
 use coracle_server::{Failure, Report};

@@ -7,7 +7,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use coracle::NodeId;
-use coracle_http::{Actor, Backend, Fate, Scene, Sightings, Tap};
+use coracle_http::Backend;
+use coracle_http::internal::{Actor, Fate, Scene, Sightings, Tap};
 use coracle_server::internal::address::place;
 use coracle_server::internal::{Counted, Roster, Traffic};
 use coracle_server::{Handle, Session};

@@ -4,9 +4,8 @@ use std::io;
 use std::time::Duration;
 
 use coracle::{Epoch, Index};
-use coracle_server::Handle;
-use coracle_server::internal::ThreadMachine;
 use coracle_server::internal::address::look_up_servers;
+use coracle_server::{Handle, ThreadMachine};
 use coracle_store::Client;
 use log::{debug, warn};
 

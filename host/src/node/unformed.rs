@@ -7,7 +7,7 @@ use std::io;
 use std::time::Duration;
 
 use coracle::RoleName;
-use coracle_server::internal::ThreadMachine;
+use coracle_server::ThreadMachine;
 use log::warn;
 
 use super::NodeArguments;

@@ -89,11 +89,11 @@ pub fn run(arguments: &KeyArguments) -> io::Result<()> {
             return print(&names.join("\n"));
         }
         #[cfg(feature = "http")]
-        Kind::Http => return print_token(coracle_http::token),
+        Kind::Http => return print_token(coracle_http::internal::token),
         #[cfg(feature = "http")]
-        Kind::HttpOperator => return print_token(coracle_http::operator_token),
+        Kind::HttpOperator => return print_token(coracle_http::internal::operator_token),
         #[cfg(feature = "http")]
-        Kind::HttpMonitor => return print_token(coracle_http::monitor_token),
+        Kind::HttpMonitor => return print_token(coracle_http::internal::monitor_token),
     };
     let key = key
         .ok_or_else(|| io::Error::other("the first key in the file has fewer rights than that"))?;

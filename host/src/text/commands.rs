@@ -264,6 +264,7 @@ fn change(command: &Command<'_>) -> IntegerLine {
 /// # Errors
 /// If it is not one integer, or too large.
 pub fn parse_operand(rest: &str, form: &'static str) -> Result<Number<LIMIT_BYTES>, LineError> {
+    let rest = rest.trim();
     if rest.is_empty() || rest.contains(char::is_whitespace) {
         return Err(LineError::Usage(form));
     }

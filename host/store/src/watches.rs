@@ -9,7 +9,7 @@ use std::{
 use coracle::StateMachine;
 use coracle_machines::internal::is_listed;
 use coracle_machines::store::{Answer, Query};
-use coracle_server::internal::Questions;
+use coracle_server::Questions;
 
 use crate::Store;
 use crate::machine::{Key, map::Bytes};

@@ -18,10 +18,9 @@ use coracle_machines::Number;
 use coracle_server::internal::address::encode;
 use coracle_server::internal::limits::DATAGRAM_BYTES;
 use coracle_server::internal::{
-    CLUSTER, Endpoint, Environment, FastChecksum, HostNode, Member, Outbox, RestoreInternals,
-    ServerInternals, ThreadMachine,
+    CLUSTER, Endpoint, Environment, FastChecksum, Member, Outbox, RestoreInternals, ServerInternals,
 };
-use coracle_server::{End, Restore, Server, Witness};
+use coracle_server::{End, HostNode, Restore, Server, ThreadMachine, Witness};
 use coracle_store::internal::StoreSettings as _;
 use coracle_store::{Backup, Store, Watches};
 use rand_chacha::ChaCha8Rng;

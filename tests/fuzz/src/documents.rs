@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use coracle::StateMachine;
 use coracle_server::Service;
-use coracle_server::internal::{Envelope, Replica};
-use coracle_server::service::digest;
+use coracle_server::internal::Envelope;
+use coracle_server::service::{Replica, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 
 use coracle::{Full, Sink, StateMachine};
 use coracle_server::Service;
-use coracle_server::internal::Replica;
+use coracle_server::service::Replica;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use coracle::Ticks;
 use coracle_server::address::server;
 use coracle_server::internal::address::loopback;
-use coracle_server::internal::{Filter, ThreadMachine, Way};
-use coracle_server::{Handle, Server, Session};
+use coracle_server::internal::{Filter, Way};
+use coracle_server::{Handle, Server, Session, ThreadMachine};
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
 

@@ -2,7 +2,8 @@
 
 use coracle::internal::{CommandContent, RaftInternals};
 use coracle::{Entry, EntryKind, Index, StateMachine};
-use coracle_server::internal::{Describe, HostNode, content};
+use coracle_server::HostNode;
+use coracle_server::internal::{Describe, content};
 use serde::{Deserialize, Serialize};
 
 /// The state of figure 2 at one moment, with the end of the log.

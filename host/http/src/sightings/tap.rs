@@ -9,7 +9,8 @@ use std::time::Duration;
 use std::{io, thread};
 
 use coracle::StateMachine;
-use coracle_server::internal::{Describe, HostNode, Seen, Way};
+use coracle_server::HostNode;
+use coracle_server::internal::{Describe, Seen, Way};
 use serde::{Deserialize, Serialize};
 
 use super::clock::now_us;

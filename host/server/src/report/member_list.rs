@@ -45,7 +45,7 @@ impl MemberList {
     ///
     /// # Errors
     /// The other address.
-    pub fn check_place(&self, id: NodeId, address: SocketAddr) -> Result<(), Elsewhere> {
+    pub(crate) fn check_place(&self, id: NodeId, address: SocketAddr) -> Result<(), Elsewhere> {
         let other = self.places().into_iter().find(|it| it.0 == id && it.1 != address);
         other.map_or(Ok(()), |(id, address)| Err(Elsewhere { id, address }))
     }

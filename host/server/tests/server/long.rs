@@ -6,8 +6,7 @@ mod waiting;
 
 use std::time::Duration;
 
-use coracle_server::internal::ThreadMachine;
-use coracle_server::{Server, Session};
+use coracle_server::{Server, Session, ThreadMachine};
 use coracle_udp::members::{placed, session};
 
 use crate::members::ports;

@@ -6,8 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use coracle::{BadSnapshot, Condition, Full, Lease, Sink, Source, StateMachine};
-use coracle_server::internal::ThreadMachine;
-use coracle_server::{Handle, Server, snapshot};
+use coracle_server::{Handle, Server, ThreadMachine, snapshot};
 use coracle_udp::members;
 use coracle_udp::waiting::{PATIENCE, until};
 use serde::de::DeserializeOwned;

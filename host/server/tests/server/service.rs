@@ -115,11 +115,7 @@ impl Site {
         self.folder.path()
     }
 
-    fn place<M: coracle_server::internal::ThreadMachine>(
-        &self,
-        server: Server<M>,
-        id: u32,
-    ) -> Server<M> {
+    fn place<M: coracle_server::ThreadMachine>(&self, server: Server<M>, id: u32) -> Server<M> {
         let server = server.id(id).members(self.list()).patience(PATIENCE);
         server.data_dir(self.path().join(id.to_string()))
     }

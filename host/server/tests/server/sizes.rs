@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use coracle::{BadSnapshot, Full, Sink, Source, StateMachine};
 use coracle_server::internal::limits::{COMMAND_BYTES, TRANSFER_BYTES};
-use coracle_server::internal::{ServerInternals, SessionInternals, Way, decode_token};
-use coracle_server::{Failure, Server, snapshot};
+use coracle_server::internal::{ServerInternals, SessionInternals, Way};
+use coracle_server::{Failure, Server, decode_token, snapshot};
 use coracle_udp::members::{STEADY, Trio, losing, lossy};
 
 /// Records the number of each command, and responds with its text.

@@ -4,7 +4,8 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use coracle::{NodeId, Server};
-use coracle_http::{Actor, Backend, Fate, Scene, Sightings};
+use coracle_http::Backend;
+use coracle_http::internal::{Actor, Fate, Scene, Sightings};
 use coracle_server::Session;
 
 use super::children::Children;

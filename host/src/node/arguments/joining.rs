@@ -2,8 +2,7 @@
 //! cluster.
 
 use clap::Args;
-use coracle_server::Server;
-use coracle_server::internal::ThreadMachine;
+use coracle_server::{Server, ThreadMachine};
 
 /// Membership options.
 #[derive(Args, Clone, Debug)]

@@ -5,9 +5,8 @@ use std::str::FromStr;
 use clap::Args;
 use coracle::{Lease, TableLimits};
 use coracle_machines::store::Capacity;
-use coracle_server::Server;
-use coracle_server::internal::ThreadMachine;
 use coracle_server::internal::limits::{MAX_COMMAND_BYTES, MAX_PENDING, MAX_SESSIONS};
+use coracle_server::{Server, ThreadMachine};
 
 use crate::settings::sizes::{LogArguments, STORE_KEYS, parse_buffer_size, parse_size};
 

@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use coracle_server::Server;
-use coracle_server::internal::ThreadMachine;
+use coracle_server::{Server, ThreadMachine};
 
 /// Where a node stores its state, and how it behaves without storage.
 #[derive(Args, Clone, Debug)]

@@ -2,8 +2,7 @@
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, Error, FromArgMatches};
-use coracle_server::Server;
-use coracle_server::internal::ThreadMachine;
+use coracle_server::{Server, ThreadMachine};
 
 /// The options as clap parses them.
 #[derive(Args, Clone, Copy, Debug)]

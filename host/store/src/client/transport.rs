@@ -60,7 +60,7 @@ pub enum Request {
         /// See [`coracle::StateMachine::needs_copies`].
         needs_copies: bool,
     },
-    /// The command of a [decoded token](coracle_server::internal::decode_token).
+    /// The command of a [decoded token](coracle_server::decode_token).
     Resume(Vec<u8>),
 }
 

@@ -11,9 +11,9 @@ use coracle_machines::Number;
 use coracle_machines::store::{
     Answer, BackupReply, BackupStep, Capacity, Command, Query, Response, SmallStore,
 };
+use coracle_server::internal::ServerInternals;
 use coracle_server::internal::address::loopback;
-use coracle_server::internal::{ServerInternals, ThreadMachine};
-use coracle_server::{Handle, Restore, Server};
+use coracle_server::{Handle, Restore, Server, ThreadMachine};
 use coracle_store::internal::{Key, resources};
 use coracle_store::lock::{LockOptions, LockStatus};
 use coracle_store::{Backup, Change, Client, Life, STANDARD_CAPACITY, Store, StoreError};

@@ -76,7 +76,7 @@ fn a_retry_token_of_an_earlier_epoch_neither_takes_effect_nor_gets_anothers_answ
     client.session().limit(Duration::from_millis(300));
     cluster.is_mute.store(true, SeqCst);
     assert!(client.change(&Change::new().set("once", "1")).unwrap_err().is_unknown());
-    let ticket = coracle_server::internal::decode_token(&client.token().unwrap()).unwrap();
+    let ticket = coracle_server::decode_token(&client.token().unwrap()).unwrap();
     cluster.is_mute.store(false, SeqCst);
     cluster.restart();
     // The first session of this epoch has the same id.

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::rc::Rc;
 
 use coracle_devices::chance::{Chance, mix_bytes};
-use coracle_server::database::{Batch, Bookmark, Database, Export, Result};
-use coracle_server::internal::{BatchInternals, Commands, ExportInternals, convert};
+use coracle_server::database::{Batch, Bookmark, Commands, Database, Export, Result};
+use coracle_server::internal::{BatchInternals, ExportInternals, convert};
 use coracle_server::service::digest;
 use coracle_server::{Failure, Session};
 use tempfile::TempDir;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coracle::{Condition, Status};
-use coracle_server::internal::{HandleInternals, ThreadMachine};
-use coracle_server::{Failure, Handle, Server, Service, ServiceHandle, Warning};
+use coracle_server::internal::HandleInternals;
+use coracle_server::{Failure, Handle, Server, Service, ServiceHandle, ThreadMachine, Warning};
 
 use super::agreement::Reading;
 use super::{Kind, UdpCluster, lock};

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use coracle::{NodeId, Part, Status};
-use coracle_server::database::Database;
-use coracle_server::internal::{BuilderInternals, Commands};
+use coracle_server::database::{Commands, Database};
+use coracle_server::internal::BuilderInternals;
 use coracle_server::{Keyring, Server, Session};
 use coracle_world::{Entry, Launcher, Program, Sim, Spec, Trace};
 use tempfile::TempDir;

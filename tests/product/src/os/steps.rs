@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use coracle::{EntryId, ProposeError, Ticks};
 use coracle_server::internal::{
-    Endpoint, Filter, HostNode, Inbox, Member, Outbox, ServerInternals, Staleness, StepsInternals,
-    ThreadMachine, TimeScale, Traffic, Way,
+    Endpoint, Filter, Inbox, Member, Outbox, ServerInternals, Staleness, StepsInternals, TimeScale,
+    Traffic, Way,
 };
-use coracle_server::{End, Handle, Server};
+use coracle_server::{End, Handle, HostNode, Server, ThreadMachine};
 
 use super::kernel::{WaitQueue, is_dead, kernel};
 use super::{Instant, UdpSocket};

@@ -1,8 +1,8 @@
 //! Commands with an unknown outcome that another client resumes.
 
 use coracle_product::Sim;
-use coracle_server::Failure;
-use coracle_server::internal::{HandleInternals, Submission, Submitted, decode_token};
+use coracle_server::internal::{HandleInternals, Submission, Submitted};
+use coracle_server::{Failure, decode_token};
 use coracle_store::Change;
 use coracle_store::internal::direct;
 

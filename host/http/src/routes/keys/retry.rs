@@ -8,7 +8,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use coracle::{EntryId, Epoch, Ticket};
 use coracle_machines::store::{Command, LeaseId, Response as Outcome};
-use coracle_server::internal::decode_token;
+use coracle_server::decode_token;
 use coracle_store::StoreError;
 use coracle_store::internal::json::{applied, change, tagged};
 use coracle_store::internal::{Request, Transport as _, direct, lease_id};

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use coracle::{BadSnapshot, Full, Key, Sink, Source, StateMachine, TableLimits};
 use coracle_server::address::server;
+use coracle_server::internal::SessionInternals;
 use coracle_server::internal::address::loopback;
-use coracle_server::internal::{Questions, SessionInternals};
-use coracle_server::{Handle, Keyring, Server, Session};
+use coracle_server::{Handle, Keyring, Questions, Server, Session};
 use coracle_udp::Stopwatch;
 use coracle_udp::members::STEADY;
 use coracle_udp::waiting::{PATIENCE, arrivals};

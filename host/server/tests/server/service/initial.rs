@@ -1,6 +1,6 @@
 //! A version whose initial state differs from that of the version before.
 
-use coracle_server::internal::Replica;
+use coracle_server::service::Replica;
 
 use super::*;
 

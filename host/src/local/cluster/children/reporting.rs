@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use coracle::NodeId;
-use coracle_http::Sightings;
+use coracle_http::internal::Sightings;
 
 use super::Children;
 use crate::faults::{Order, read_report, to_line};

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use coracle_machines::store::{Answer, Query};
-use coracle_server::internal::decode_token;
-use coracle_server::{Failure, Reason};
+use coracle_server::{Failure, Reason, decode_token};
 use coracle_store::internal::{Key, Reader, direct};
 use coracle_store::{Change, Client, EventKind, StoreError};
 
