@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::error::{ContextKind, ErrorKind};
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use log::LevelFilter;
 
 use crate::bench::{BenchArguments, FloorArguments};
@@ -435,11 +435,16 @@ impl Cli {
             && let Some(Verb::Set(set)) = &mut client.command.verb
             && let Some(key) = set.unparsed.first()
         {
-            let after = match AfterKey::try_parse_from(&set.unparsed) {
+            let mut parser = AfterKey::command();
+            // In the place of the value, only an option's full name counts.
+            if set.unparsed.get(1).is_some_and(|word| word.starts_with("--server")) {
+                parser = parser.mut_arg("servers", |it| it.alias(None));
+            }
+            let after = match parser.try_get_matches_from(&set.unparsed) {
                 Err(error) if error.kind() == ErrorKind::DisplayHelp => {
                     return Self::try_parse_from(["coracle", "client", "set", "--help"]);
                 }
-                after => after?,
+                after => AfterKey::from_arg_matches(&after?)?,
             };
             set.operands = [key.clone()].into_iter().chain(after.value).chain(after.more).collect();
             let (contact, global) = (&mut client.contact, &mut cli.global);
