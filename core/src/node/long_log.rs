@@ -1,10 +1,8 @@
 //! A node whose storage [keeps a long log](Storage::keeps_long_log).
 
 use super::{Node, Platform, apply};
-use crate::machine::StateMachine;
 #[cfg(feature = "alloc")]
-#[cfg(feature = "alloc")]
-use crate::machine::offload::Offload;
+use crate::machine::{StateMachine, offload::Offload};
 use crate::options::SetupError;
 use crate::raft::RecoverError;
 use crate::storage::Storage;

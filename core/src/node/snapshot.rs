@@ -6,10 +6,9 @@ use rand_core::Rng;
 use super::{Node, NodeError, Platform, ResponseOf, Sessions, state};
 use crate::configuration::MembersBuffer;
 use crate::log::Memory;
+use crate::machine::{BadSnapshot, Full, Sink, Source};
 #[cfg(feature = "alloc")]
-#[cfg(feature = "alloc")]
-use crate::machine::offload::Offload;
-use crate::machine::{BadSnapshot, Full, Sink, Source, StateMachine};
+use crate::machine::{StateMachine, offload::Offload};
 use crate::raft::{Install, Piece, SendChunk, Submitted};
 use crate::seal::{CRC, Seal};
 use crate::snapshot::{Head, Snapshot, SnapshotName};
