@@ -128,7 +128,6 @@ forward! {
         fn narrow_paths(self: &Self) -> impl Iterator<Item = NarrowPath> + '_;
         fn never_leads(self: &Self) -> bool;
         fn round_trip_time(self: &Self) -> Ticks;
-        fn sender(self: &Self, datagram: &[u8]) -> Option<NodeId>;
         fn set_room(self: &mut Self, bytes: usize);
         fn situation(self: &Self) -> Situation;
         fn storage_latency(self: &Self) -> Ticks;

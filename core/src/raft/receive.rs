@@ -105,7 +105,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// This checks only the header. Before learning addresses from it, verify the rest with
     /// [`decode`](crate::wire::decode).
     #[must_use]
-    pub(crate) fn sender(&self, datagram: &[u8]) -> Option<NodeId> {
+    pub fn sender(&self, datagram: &[u8]) -> Option<NodeId> {
         let (header, kind, _) = Header::read(datagram).ok()?;
         match header.route {
             Route::Tagged(tag) => Some(self.links.iter().find(|link| link.has_tag(tag))?.id),

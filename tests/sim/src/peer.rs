@@ -3,7 +3,6 @@
 mod board;
 mod long;
 
-use coracle::internal::RaftInternals;
 use coracle::{
     Buffers, Change, ChangeError, Checksum, Contents, Dropped, EntryId, EntryKind, Event, Full,
     HardState, Index, Members, Node, NodeError, NodeId, Options, Persisted, Place, Platform,
