@@ -7,7 +7,7 @@
 use core::convert::Infallible;
 use core::hint::black_box;
 
-use coracle::internal::wire;
+use coracle::internal::{NodeInternals, RaftInternals, wire};
 use coracle::{
     Array, Change, Checksum, Client, ClientOptions, ClusterId, Contents, EntryId, Event, Full,
     HardState, Index, Node, NodeId, Options, Output, Persisted, Place, Platform, Raft, Receipt,
