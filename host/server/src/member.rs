@@ -20,7 +20,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use coracle::internal::{NodeInternals, RaftInternals};
+use coracle::internal::NodeInternals;
 use coracle::{
     Address, Dropped, EntryId, Epoch, Index, NodeId, Outsiders, ProposeError, RoleName, Ticks,
 };
