@@ -14,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -96,8 +97,9 @@ static int file_erase(void *context, uint32_t from, uint32_t length) {
 
 /* A new file looks like erased flash. */
 static int file_open(const char *name, uint32_t length) {
-    int file = open(name, O_RDWR | O_CREAT, 0666);
+    int file = open(name, O_RDWR | O_CREAT, 0600);
     check(file >= 0, name);
+    fchmod(file, 0600); /* it holds the whole state, and may have existed */
     if (lseek(file, 0, SEEK_END) < (off_t)length) {
         check(!file_erase(&file, 0, length), name);
     }

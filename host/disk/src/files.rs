@@ -10,7 +10,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::DiskError;
-use crate::names::{DATABASE, END, LOCK, SNAPSHOT, STATE, STATE_NEW, is_ignored, segment_number};
+use crate::names::{
+    DATABASE, END, LOCK, SNAPSHOT, SNAPSHOT_NEW, SPARE, STAGED, STATE, STATE_NEW, is_ignored,
+    segment_number,
+};
 use crate::{set_aside, system};
 
 /// A flat directory of files, addressed by name.
@@ -110,6 +113,8 @@ pub trait File: Send + Sync + 'static {
 }
 
 /// A local directory, locked against other processes for as long as this value exists.
+///
+/// Only their owner can read the node's files, whatever the directory's own permissions are.
 #[derive(Clone, Debug)]
 pub struct Directory {
     path: Arc<PathBuf>,
@@ -156,8 +161,8 @@ impl Directory {
             let what = "no node has used this directory, and it is not empty".to_owned();
             return Err(DiskError::Foreign { file: path.join(other).display().to_string(), what });
         }
-        let mut how = fs::OpenOptions::new();
-        let lock = how.create(true).truncate(false).write(true).open(path.join(LOCK));
+        let lock =
+            system::private_file().create(true).truncate(false).write(true).open(path.join(LOCK));
         let lock = lock.map_err(fail("locked"))?;
         match lock.try_lock() {
             Ok(()) => {}
@@ -167,6 +172,9 @@ impl Directory {
         let lock = Lock(lock);
         system::recover(&path).map_err(fail("cleared"))?;
         let files = list(&path).map_err(fail("listed"))?;
+        for name in files.iter().filter(|name| is_own(name)) {
+            system::restrict(&path.join(name));
+        }
         let data = files.iter().filter(|name| is_node_data(name));
         set_aside::finish(&path, data).map_err(fail("cleared"))?;
         Ok(Self { path: Arc::new(path), names: Arc::new(names), _lock: Arc::new(lock) })
@@ -181,12 +189,14 @@ impl Files for Directory {
     }
 
     fn create(&self, name: &str) -> io::Result<fs::File> {
-        let mut how = fs::OpenOptions::new();
+        let mut how = system::private_file();
         how.create(true).truncate(true).read(true).write(true).open(self.path.join(name))
     }
 
     fn open(&self, name: &str) -> io::Result<fs::File> {
-        fs::OpenOptions::new().read(true).write(true).open(self.path.join(name))
+        let path = self.path.join(name);
+        system::restrict(&path);
+        fs::OpenOptions::new().read(true).write(true).open(path)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -349,6 +359,13 @@ pub(crate) fn foreign(names: &[String]) -> Option<&String> {
 /// Whether a node would resume from this file.
 fn is_node_data(name: &str) -> bool {
     [STATE, STATE_NEW, SNAPSHOT, END, DATABASE].contains(&name) || segment_number(name).is_some()
+}
+
+/// Whether the storage has made this file or folder.
+fn is_own(name: &str) -> bool {
+    is_node_data(name)
+        || [LOCK, SPARE, SNAPSHOT_NEW, STAGED].contains(&name)
+        || set_aside::FOLDERS.contains(&name)
 }
 
 fn list(path: &Path) -> io::Result<Vec<String>> {

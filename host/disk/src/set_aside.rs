@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use crate::error::DiskError;
-use crate::system::sync_directory;
+use crate::system::{create_private, sync_directory};
 
 /// Marks this directory's data as obsolete. When the directory is next taken, the node's files move
 /// to the returned subdirectory, replacing any that were set aside before.
@@ -17,7 +17,7 @@ use crate::system::sync_directory;
 /// If the directory cannot be written.
 pub fn set_aside(path: &Path) -> Result<PathBuf, DiskError> {
     let unfinished = path.join(UNFINISHED);
-    let marked = fs::create_dir_all(&unfinished).and_then(|()| sync_directory(path));
+    let marked = create_private(&unfinished).and_then(|()| sync_directory(path));
     marked.map_err(|error| DiskError::unusable(unfinished.display().to_string(), "made", error))?;
     Ok(path.join(FINISHED))
 }
@@ -41,5 +41,6 @@ pub(crate) fn finish(path: &Path, names: impl Iterator<Item = impl AsRef<Path>>)
     sync_directory(path)
 }
 
+pub(crate) const FOLDERS: [&str; 2] = [UNFINISHED, FINISHED];
 const UNFINISHED: &str = "rolled-back.new";
 const FINISHED: &str = "rolled-back";

@@ -12,6 +12,7 @@ use coracle_store::{Backup, BackupError, Client, StoreError};
 use tempfile::NamedTempFile;
 
 use crate::operate::contents::Contents;
+use crate::os;
 use crate::settings::key;
 use crate::settings::servers::{ServersArguments, limit};
 use crate::system::{files, platform};
@@ -107,6 +108,12 @@ impl Destination {
     /// Checks that the destination is writable, before the download starts.
     fn open(path: &Path) -> io::Result<Self> {
         let stream = if path == Path::new("-") || path == Path::new("/dev/stdout") {
+            // The shell has emptied the file, so a refusal would leave no backup at all.
+            if let Err(error) = os::protect_stdout() {
+                complain(format_args!(
+                    "warning: other users may be able to read the backup: {error}; set `umask 077`"
+                ));
+            }
             platform::raw_stdout()?
         } else if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
             File::options().write(true).open(path)?

@@ -114,7 +114,7 @@ pub fn take_or_make(file: &Path) -> io::Result<()> {
         Err(error) => return Err(named(error)),
     };
     if is_empty {
-        let mut options = platform::private_file();
+        let mut options = coracle_disk::internal::private_file();
         let mut open = options.write(true).create(true).open(file).map_err(named)?;
         writeln!(open, "{}", line(&new()?)).map_err(named)?;
     }

@@ -179,6 +179,29 @@ fn new_directories_are_private_and_an_unfinished_restore_is_refused() {
     }
 }
 
+#[test]
+fn files_are_private_in_a_public_directory_and_after_a_redirection() {
+    let folder = Folder::new("backup-public");
+    let assert_private = |paths: &str| {
+        done(&folder, &format!("find {paths} -type f -perm /077 > found && ! grep . found"));
+    };
+    done(&folder, "mkdir -m 755 started restored && touch copy && chmod 644 copy");
+    done(&folder, &format!("coracle restore {SAMPLE} --data-dir restored"));
+    let (first, address) = node(&folder, "1", "started", &[]);
+    ask(&address, &["set", "password", "secret"]);
+    done(&folder, &format!("coracle backup --servers {address} - > copy"));
+    assert_private("started/* restored/* copy");
+
+    drop(first);
+    done(&folder, "mkdir -m 755 started/rolled-back && touch started/mine && chmod a+r started/*");
+    let (_again, address) = node(&folder, "1", "started", &[]);
+    ask(&address, &["get", "password"]);
+    let mode = |name| fs::metadata(folder.join(name)).unwrap().mode() & 0o077;
+    assert!(mode("started/mine") != 0 && mode("started/rolled-back") == 0);
+    done(&folder, "rm started/mine");
+    assert_private("started/*");
+}
+
 /// Written by the first version with backups. It is never replaced.
 const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/backups/format-1.backup");
 

@@ -1,9 +1,9 @@
 //! Files on Unix.
 
-use std::fs::{DirBuilder, File};
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 pub use std::fs::{remove_file as remove, rename};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
@@ -15,8 +15,29 @@ pub fn open_directory(path: &Path) -> io::Result<File> {
 }
 
 /// Creates a directory that other users cannot read, unless it exists.
+///
+/// # Errors
+/// If the operating system fails.
 pub fn create_private(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// Options that create a file which other users cannot read.
+#[must_use]
+pub fn private_file() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.mode(0o600);
+    options
+}
+
+/// Takes a file or directory away from other users, as far as this user and its file system allow.
+pub fn restrict(path: &Path) {
+    let Ok(found) = fs::symlink_metadata(path) else { return };
+    let mode = found.permissions().mode();
+    if mode & 0o077 != 0 && !found.is_symlink() {
+        // Refusing to start would protect nothing.
+        let _restricted = fs::set_permissions(path, Permissions::from_mode(mode & !0o077));
+    }
 }
 
 /// Does nothing, since a crash cannot leave a rename half done.

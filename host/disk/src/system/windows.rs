@@ -4,7 +4,7 @@
 //! cache. For a directory it makes the entries durable ("Server Requests Flushing Cached Data" in
 //! Microsoft's specification MS-FSA). Only NTFS is known to do that; others may just report success.
 
-use std::fs::{self, File};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::windows::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
@@ -20,6 +20,15 @@ pub fn open_directory(path: &Path) -> io::Result<File> {
 pub fn create_private(path: &Path) -> io::Result<()> {
     fs::create_dir_all(path)
 }
+
+/// Options that create a file, which inherits the access rights of its directory.
+#[must_use]
+pub fn private_file() -> OpenOptions {
+    OpenOptions::new()
+}
+
+/// Does nothing, since access rights are inherited.
+pub const fn restrict(_path: &Path) {}
 
 /// Renames a file, even if it or its target is open.
 ///

@@ -5,6 +5,7 @@ use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
 use coracle::{BadSnapshot, EntryId, Epoch, Source};
+use coracle_disk::internal::private_file;
 use crc32fast::Hasher;
 use log::warn;
 use serde::{Deserialize, Serialize};
@@ -43,10 +44,7 @@ pub fn write<D: Database>(
     earlier_epoch(&path)?;
     remove_abandoned(&path, folder)?;
     let partial = with_suffix(&path, &format!("{:016x}{PARTIAL}", getrandom::u64()?));
-    let mut options = File::options();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let file = options.write(true).create_new(true).open(&partial)?;
+    let file = private_file().write(true).create_new(true).open(&partial)?;
     let header = Header { name: D::NAME.to_owned(), version: D::VERSION, epoch, last };
     let finish = || -> Result<()> {
         // The lock tells other backups that this file is in use.

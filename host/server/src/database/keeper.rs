@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use coracle::internal::SnapshotKind;
 use coracle::{EntryId, Full, Incarnation, Index, Sink, Source, Ticks};
-use coracle_disk::internal::DATABASE;
+use coracle_disk::internal::{DATABASE, create_private, restrict};
 use coracle_disk::{Later, Recovered};
 use log::{error, info};
 
@@ -88,11 +88,13 @@ impl<D: Database> Keeper<D> {
         self.path = self.options.path.clone().unwrap_or_else(|| data_dir.join(DATABASE));
         self.directory = Directory::of(recovered);
         let Directory { owner, covered, .. } = self.directory;
-        fs::create_dir_all(&self.path)
-            .map_err(|why| self.about(&format!("cannot be made: {why}")))?;
+        create_private(&self.path).map_err(|why| self.about(&format!("cannot be made: {why}")))?;
         version::claim::<D>(&self.path).map_err(|why| self.about(&why))?;
         let database = caught(|| open(&self.path).map_err(|why| why.to_string())).and_then(|it| it);
         let database = database.map_err(|why| self.about(&format!("cannot be opened: {why}")))?;
+        // The folder hides them already, but not a copy that keeps their permissions.
+        let files = fs::read_dir(&self.path).into_iter().flatten().flatten();
+        files.for_each(|file| restrict(&file.path()));
         let stored = self.engine.open(database, owner, covered);
         self.stored = stored.map_err(|why| self.about(&format!("is unusable: {why}")))?.into();
         let newest = self.engine.records().bookmarks.newest;

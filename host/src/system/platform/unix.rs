@@ -1,10 +1,10 @@
 //! Linux and macOS.
 
 use std::ffi::OsStr;
-use std::fs::{self, File, Metadata, OpenOptions, Permissions};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 pub use std::os::unix::fs::{fchown, lchown};
 use std::path::Path;
 
@@ -40,13 +40,6 @@ pub fn set_mode(file: &File, mode: u32) -> io::Result<()> {
 /// Sets the permission bits of a directory.
 pub fn set_directory_mode(path: &Path, mode: u32) -> io::Result<()> {
     fs::set_permissions(path, Permissions::from_mode(mode))
-}
-
-/// Options that create a file which other users cannot read.
-pub fn private_file() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.mode(0o600);
-    options
 }
 
 /// Standard output as a file, without a buffer.
@@ -135,7 +128,8 @@ pub mod real {
     /// Makes the output file private, which a shell redirection creates world-readable.
     pub fn protect_stdout() -> io::Result<()> {
         let output = stdout();
-        if FileType::from_raw_mode(fstat(&output)?.st_mode) == FileType::RegularFile {
+        let mode = fstat(&output)?.st_mode;
+        if FileType::from_raw_mode(mode) == FileType::RegularFile && mode & 0o077 != 0 {
             fchmod(&output, Mode::RUSR | Mode::WUSR)?;
         }
         Ok(())

@@ -4,7 +4,7 @@
 //! set nor checked.
 
 use std::ffi::OsStr;
-use std::fs::{File, Metadata, OpenOptions};
+use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::windows::io::AsHandle;
 use std::path::Path;
@@ -45,10 +45,6 @@ pub const fn set_mode(_file: &File, _mode: u32) -> io::Result<()> {
 
 pub const fn set_directory_mode(_path: &Path, _mode: u32) -> io::Result<()> {
     Ok(())
-}
-
-pub fn private_file() -> OpenOptions {
-    OpenOptions::new()
 }
 
 pub fn raw_stdout() -> io::Result<File> {

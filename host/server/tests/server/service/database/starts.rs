@@ -114,3 +114,21 @@ fn a_database_needs_a_directory_that_no_service_has_used() {
     let why = member(&site, 1, &watch).start().unwrap_err().to_string();
     assert!(why.contains("not that of a database"), "{why}");
 }
+
+#[cfg(unix)]
+#[test]
+fn other_users_cannot_read_a_database_even_if_they_could_before_its_start() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let (site, watch) = (Site::new::<1>(), Arc::default());
+    let paths = [file(&site, 1), directory(&site, 1).join("coracle-database")];
+    for _ in 0..2 {
+        let [node] = start(&site, &watch);
+        node.stop().unwrap();
+        for path in &paths {
+            let mode = fs::metadata(path).unwrap().permissions().mode();
+            assert_eq!(mode & 0o077, 0, "{}", path.display());
+            fs::set_permissions(path, fs::Permissions::from_mode(mode | 0o044)).unwrap();
+        }
+    }
+}
