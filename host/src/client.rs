@@ -18,6 +18,7 @@ use coracle_machines::store::Query;
 use coracle_server::Session;
 use coracle_server::internal::SessionInternals;
 use coracle_store::Client;
+use coracle_store::internal::direct;
 
 use crate::settings::key;
 use crate::settings::servers::limit;
@@ -72,6 +73,10 @@ impl Request {
             Self::Command(_) | Self::Retry(_) => client.session().token(),
             // It would retry only one step.
             Self::DeleteInSteps { .. } => None,
+            // The usual token contains the command.
+            Self::Change(change) if !change.is_typed => {
+                client.token().and_then(|_| client.session().token_instead(&direct::substitute()))
+            }
             _ => client.token().or_else(|| client.session().token()),
         }
     }

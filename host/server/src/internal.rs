@@ -138,6 +138,7 @@ forward! {
         fn sleep(self: &mut Self, duration: Duration);
         fn status_of_any_server(self: &mut Self) -> Result<Status, Failure>;
         fn statuses_at(self: &Self, addresses: impl IntoIterator<Item = SocketAddr>, limit: Duration) -> Vec<(SocketAddr, Status)>;
+        fn token_instead(self: &Self, substitute: &[u8]) -> Option<String>;
         fn try_change[R: DeserializeOwned](self: &mut Self, command: impl AsRef<[u8]>) -> Result<Option<(EntryId, R)>, Failure>;
         fn waits_for_vote(self: &mut Self, id: NodeId) -> bool;
         fn was_busy(self: &Self) -> bool;

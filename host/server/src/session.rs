@@ -302,6 +302,11 @@ impl Session {
         self.client.ticket(Some(substitute)).map(|ticket| token::encode(&ticket))
     }
 
+    /// Like [`token_with`](Self::token_with), for a command of any length that the token must not reveal.
+    pub(crate) fn token_instead(&self, substitute: &[u8]) -> Option<String> {
+        self.client.ticket_instead(Some(substitute)).map(|ticket| token::encode(&ticket))
+    }
+
     /// The limit, if the last operation failed because its request or a query's answer was too long. Nothing
     /// has happened then. A limit below a datagram means that a member is a board.
     pub(crate) const fn refused_length(&self) -> Option<usize> {

@@ -119,10 +119,10 @@ pub enum Verb {
 /// `coracle client set`.
 #[derive(Args, Clone)]
 pub struct SetArguments {
-    /// Read the value from standard input, byte for byte
+    /// Read the value from standard input, byte for byte; it is never printed
     #[arg(long)]
     pub stdin: bool,
-    /// Read the value from this file, byte for byte
+    /// Read the value from this file, byte for byte; it is never printed
     #[arg(long, value_name = "FILE", conflicts_with = "stdin")]
     pub file: Option<PathBuf>,
     /// Only if the key is not set

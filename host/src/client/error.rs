@@ -44,10 +44,21 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// Describes a failed condition, with the key's value if that can be read.
-    pub fn unmet(line: Option<usize>, key: &[u8], version: u64, client: &mut Client) -> Self {
-        let epoch = client.epoch();
-        Self::Unmet(Unmet { line, ..Reader::Session(client).unmet(key.to_vec(), version, epoch) })
+    /// Describes a failed condition. With `has_value`, its JSON has the key's value if that can be
+    /// read.
+    pub fn unmet(
+        line: Option<usize>,
+        key: &[u8],
+        version: u64,
+        has_value: bool,
+        client: &mut Client,
+    ) -> Self {
+        let (key, epoch) = (key.to_vec(), client.epoch());
+        Self::Unmet(if has_value {
+            Unmet { line, ..Reader::Session(client).unmet(key, version, epoch) }
+        } else {
+            Unmet { line, key, version, value: None, epoch }
+        })
     }
 
     /// The exit status of the command.
@@ -98,15 +109,14 @@ impl fmt::Display for ClientError {
     }
 }
 
-/// Describes the key's state when a condition failed.
-fn instead(Unmet { line, key, version, value, .. }: &Unmet) -> String {
+/// Describes the key's state when a condition failed, without its value, which may be secret.
+fn instead(Unmet { line, key, version, .. }: &Unmet) -> String {
     let line = line.map(|line| format!("line {line}: ")).unwrap_or_default();
-    // The retry token of a long change does not have its keys.
+    // A retry token with a substitute does not have the keys.
     let key = if key.is_empty() { "a key".to_owned() } else { printable(key) };
-    match value {
-        _ if *version == 0 => format!("{line}{key} is not set"),
-        Some(value) => format!("{line}{key} = {} (version {version})", printable(value)),
-        None => format!("{line}{key} is at version {version}"),
+    match version {
+        0 => format!("{line}{key} is not set"),
+        _ => format!("{line}{key} is at version {version}"),
     }
 }
 

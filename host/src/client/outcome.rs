@@ -50,12 +50,12 @@ impl Outcome {
             StoreError::Unmet { condition, version } => {
                 let unmet = lists.and_then(|(conditions, _)| conditions.iter().nth(condition));
                 let key = unmet.map_or(&[][..], |condition| condition.key);
-                ClientError::unmet(None, key, version, client)
+                ClientError::unmet(None, key, version, true, client)
             }
             error => error.into(),
         })?;
         let what = match lists {
-            Some(_) if direct::is_substitute(command) => "a long change".to_owned(),
+            Some(_) if direct::is_substitute(command) => "the change".to_owned(),
             Some((_, done)) => operations(done),
             None => return Ok(Self::Applied { command: command.to_vec(), entry, response }),
         };

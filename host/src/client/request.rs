@@ -105,7 +105,8 @@ impl Request {
         let operation = Mutation::Set { key: key.clone().into_bytes(), value, life: set.life() };
         let condition =
             set.if_absent.then_some(Precondition::Absent).or(set.condition.precondition());
-        Ok(Self::Change(Transaction::one(condition.map(|is| (key.into_bytes(), is)), operation)))
+        let change = Transaction::one(condition.map(|is| (key.into_bytes(), is)), operation);
+        Ok(Self::Change(Transaction { is_typed: !has_source, ..change }))
     }
 
     fn delete(delete: DeleteArguments) -> Result<Self, Invalid> {

@@ -17,6 +17,8 @@ use crate::text::commands::{
 pub struct Transaction {
     pub change: Change,
     pub lines: Vec<usize>,
+    /// Whether its values are on the command line. Others may be secret, and are never printed.
+    pub is_typed: bool,
 }
 
 impl Transaction {
@@ -28,7 +30,7 @@ impl Transaction {
     pub fn read(input: impl BufRead) -> Result<Self, String> {
         let failed = |error| format!("standard input: {error}");
         let mut input = Lines::new(input);
-        let mut read = Self { change: Change::default(), lines: Vec::new() };
+        let mut read = Self { change: Change::default(), lines: Vec::new(), is_typed: false };
         let mut bytes = 0;
         for number in 1.. {
             let line = match input.read_bounded().map_err(failed)? {
@@ -121,11 +123,10 @@ fn operation(verb: &str, rest: &str) -> Result<Mutation, String> {
             let prefix = checked_prefix(&prefix).map_err(said)?;
             Ok(Mutation::DeletePrefix { prefix: prefix.into_bytes() })
         }
-        _ => Err(format!(
-            "{}; use if-absent KEY, if-present KEY, if-version KEY VERSION, if-value KEY VALUE, \
-             set KEY VALUE, del KEY or del-prefix PREFIX",
-            LineError::Unknown(verb.to_owned())
-        )),
+        // The line is not quoted, since it may be the rest of a secret.
+        _ => Err("unknown command; use if-absent KEY, if-present KEY, if-version KEY VERSION, \
+                  if-value KEY VALUE, set KEY VALUE, del KEY or del-prefix PREFIX"
+            .to_owned()),
     }
 }
 
@@ -175,7 +176,7 @@ mod tests {
     fn conditions_stand_before_operations_and_keep_their_lines() {
         let text = "# a lock\nif-absent lock\n\nif-version 'a key' 7\nif-value mode \"on\"\n\
                     set --ttl 30s lock me too\nset --lease 9 a b\nset '--ttl' 3\ndel old\n";
-        let Transaction { change, lines } = read(text).unwrap();
+        let Transaction { change, lines, .. } = read(text).unwrap();
         assert_eq!(lines, [2, 4, 5]);
         let conditions = [
             (b"lock".to_vec(), Precondition::Absent),
@@ -219,7 +220,7 @@ mod tests {
     #[test]
     fn a_wrong_line_is_named() {
         for (text, why) in [
-            ("set a 1\n\nfrob", "line 3: unknown command \"frob\"; use "),
+            ("set a 1\n\nfrob", "line 3: unknown command; use "),
             ("set a", "line 1: the command has the form set KEY VALUE"),
             ("set a 1\nif-absent b", "line 2: conditions go before operations"),
             ("if-version a b", "line 1: the command has the form if-version KEY VERSION"),

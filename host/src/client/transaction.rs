@@ -10,10 +10,11 @@ use crate::text::commands::printable;
 use crate::text::progress;
 
 impl Transaction {
-    /// A single operation with an optional condition.
+    /// A single operation with an optional condition, from the command line.
     pub fn one(condition: Option<(Vec<u8>, Precondition)>, operation: Mutation) -> Self {
         let conditions = condition.into_iter().collect();
-        Self { change: Change { conditions, operations: vec![operation] }, lines: Vec::new() }
+        let change = Change { conditions, operations: vec![operation] };
+        Self { change, lines: Vec::new(), is_typed: true }
     }
 
     /// Commits the transaction.
@@ -28,23 +29,28 @@ impl Transaction {
             StoreError::Unmet { condition, version } => {
                 let line = self.lines.get(condition).copied();
                 let key = self.change.conditions.get(condition).map_or(&[][..], |(key, _)| key);
-                ClientError::unmet(line, key, version, client)
+                ClientError::unmet(line, key, version, self.is_typed, client)
             }
             error => error.into(),
         })?;
         let what = match self.change.operations.as_slice() {
             many if many.len() > MAX_OPERATIONS => format!("{} operations", many.len()),
-            few => few.iter().map(describe_operation).collect::<Vec<_>>().join("; "),
+            few => few
+                .iter()
+                .map(|it| describe_operation(it, self.is_typed))
+                .collect::<Vec<_>>()
+                .join("; "),
         };
         Ok(Outcome::Changed { what, applied })
     }
 }
 
-/// Formats an operation as it is typed, with only the length of a long value.
-fn describe_operation(operation: &Mutation) -> String {
+/// Formats an operation, with only the length of a value that is long or was not typed.
+fn describe_operation(operation: &Mutation, is_typed: bool) -> String {
     match operation {
-        Mutation::Set { key, value, .. } if value.len() > MAX_PIECE_BYTES => {
-            format!("set {} ({} bytes)", printable(key), value.len())
+        Mutation::Set { key, value, .. } if !is_typed || value.len() > MAX_PIECE_BYTES => {
+            let unit = if value.len() == 1 { "byte" } else { "bytes" };
+            format!("set {} ({} {unit})", printable(key), value.len())
         }
         Mutation::Set { key, value, .. } => format!("set {} {}", printable(key), printable(value)),
         Mutation::Delete { key } => format!("del {}", printable(key)),

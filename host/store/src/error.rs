@@ -182,7 +182,7 @@ fn reason(refusal: Refusal) -> String {
             "a change can delete at most {MAX_DELETIONS} keys by prefix: delete them in steps, \
              with `coracle client del --prefix --in-steps PREFIX`"
         ),
-        Refusal::MissingPieces => "a long change did not arrive whole: send it again".to_owned(),
+        Refusal::MissingPieces => "the change did not arrive whole: send it again".to_owned(),
         other => format!("{other:?}"),
     }
 }

@@ -18,7 +18,7 @@ fn of_several_clients_that_want_a_lock_exactly_one_gets_it() {
         let winners: Vec<usize> = (0..8).filter(|place| codes[*place] == 0).collect();
         let [winner] = winners[..] else { panic!("{codes:?}") };
         assert_eq!(codes.iter().filter(|code| **code == 5).count(), 7, "{codes:?}");
-        let there = format!("condition not met: {lock} = {} (version ", names[winner]);
+        let there = format!("condition not met: {lock} is at version ");
         for (place, client) in clients.iter().enumerate().filter(|(place, _)| *place != winner) {
             assert!(client.errors().starts_with(&there), "{place}: {}", client.errors());
         }
@@ -55,20 +55,17 @@ fn a_key_is_changed_only_at_the_version_or_value_that_is_expected() {
 #[test]
 fn several_things_happen_together_or_not_at_all() {
     let trio = Cluster::steady(&[]);
-    let together = |lines: &str| -> Ended {
-        let mut client = trio.start_client(&["txn"]);
-        client.send(lines);
-        client.end_input();
-        let code = client.status().code();
-        Ended { code, output: client.rest(), errors: client.errors() }
-    };
+    let together = |lines| piped(trio.start_client(&["txn"]), lines);
     let done = together("if-absent ann\nset ann 10\nset bob 0");
-    assert!(done.output.starts_with("committed: set ann 10; set bob 0 (term "), "{done:?}");
+    assert!(
+        done.output.starts_with("committed: set ann (2 bytes); set bob (1 byte) (term "),
+        "{done:?}"
+    );
     let paid = together("if-value ann 10\nif-value bob 0\nset ann 7\nset bob 3\ndel draft");
     assert_eq!(paid.code, Some(0), "{paid:?}");
     let twice = together("# again\nif-value bob 3\nif-value ann 10\nset ann 4\nset bob 6");
     assert_eq!(twice.code, Some(5), "{twice:?}");
-    assert!(twice.errors.starts_with("condition not met: line 3: ann = 7 (version "), "{twice:?}");
+    assert!(twice.errors.starts_with("condition not met: line 3: ann is at version "), "{twice:?}");
     let wrong = together("set ann 0\nset bob");
     assert_eq!(wrong.code, Some(1));
     let why = "error: line 2: the command has the form set KEY VALUE; nothing happened\n";
@@ -213,4 +210,45 @@ fn a_deletion_in_steps_that_may_have_left_keys_exits_with_3() {
     assert_eq!(stopped.code, Some(3), "{stopped:?}");
     assert!(stopped.errors.starts_with("stopped after 0 keys; repeat the command"), "{stopped:?}");
     assert!(!stopped.errors.contains("--retry"), "{stopped:?}");
+}
+
+/// Runs a client with this standard input.
+fn piped(mut client: Process, input: &str) -> Ended {
+    client.send(input);
+    client.end_input();
+    let code = client.status().code();
+    Ended { code, output: client.rest(), errors: client.errors() }
+}
+
+#[test]
+fn a_value_that_is_not_on_the_command_line_is_not_printed() {
+    let trio = Cluster::steady(&[]);
+    for (words, input, code) in [
+        (&["set", "--stdin", "pin"][..], "secret", 0),
+        (&["set", "--stdin", "--if-absent", "pin"], "secret", 5),
+        (&["set", "--stdin", "--if-absent", "--json", "pin"], "secret", 5),
+        (&["txn"], "set pin secret", 0),
+        (&["txn", "--json"], "if-absent pin\nset pin secret", 5),
+        (&["txn"], "set pin 'a\nsecret'", 1),
+    ] {
+        let ended = piped(trio.start_client(words), input);
+        assert!(ended.code == Some(code) && !format!("{ended:?}").contains("secret"), "{ended:?}");
+    }
+    let ended = trio.client(&["set", "--if-absent", "pin", "0000"]);
+    assert!(ended.code == Some(5) && !ended.errors.contains("secret"), "{ended:?}");
+}
+
+#[test]
+fn the_token_of_such_a_value_gives_the_result_without_holding_it() {
+    let trio = Cluster::steady(&[]);
+    let relay = Relay::start(trio.ports[trio.leader()]);
+    let server = relay.address.to_string();
+    let client = Process::start(&["client", "--servers", &server, "set", "--stdin", "pin"]);
+    let ended = piped(client, "secret");
+    assert_eq!(ended.code, Some(3), "{ended:?}");
+    let token = ended.errors.split_whitespace().last().unwrap();
+    let ticket = coracle_server::decode_token(token).unwrap();
+    assert!(!ticket.windows(6).any(|bytes| bytes == b"secret"));
+    assert!(trio.done(&["--retry", token]).starts_with("committed: the change (term "));
+    assert_eq!(trio.done(&["get", "--raw", "pin"]).trim_end(), "secret");
 }

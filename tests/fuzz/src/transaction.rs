@@ -39,7 +39,9 @@ pub fn run(bytes: &[u8]) {
 }
 
 fn read(bytes: &[u8]) -> Result<Change, String> {
-    Transaction::read(bytes).map(|transaction| transaction.change)
+    let transaction = Transaction::read(bytes)?;
+    assert!(!transaction.is_typed, "its values would be printed");
+    Ok(transaction.change)
 }
 
 /// Writes a change as lines, unless it has a version with an epoch.

@@ -124,20 +124,25 @@ impl LongClient {
     /// The encoded ticket of the command whose outcome is unknown. A long command has one only with
     /// a `substitute`, which takes its place unless it has already taken effect.
     pub fn ticket(&self, substitute: Option<&[u8]>) -> Option<Vec<u8>> {
+        self.ticket_instead(if self.transfer.upload.is_some() { Some(substitute?) } else { None })
+    }
+
+    /// Like [`ticket`](Self::ticket), but a `substitute` stands for a short command too.
+    pub fn ticket_instead(&self, substitute: Option<&[u8]>) -> Option<Vec<u8>> {
         let ticket = self.client.ticket()?;
         self.has_issued.store(true, Ordering::Relaxed);
+        // Some parts were never sent, so nothing has happened.
+        if self.transfer.upload.as_ref().is_some_and(|upload| !upload.is_exposed()) {
+            return None;
+        }
         let mut bytes = vec![0; ticket.command().len() + TICKET_OVERHEAD];
         let length = ticket.encode(&mut bytes)?;
         bytes.truncate(length);
-        match &self.transfer.upload {
-            None => return Some(bytes),
-            // Some parts were never sent, so nothing has happened.
-            Some(upload) if !upload.is_exposed() => return None,
-            Some(_) => {}
+        if let Some(substitute) = substitute {
+            // The command comes last.
+            bytes.truncate(length - crate::encoding::encode(&ticket.command()).ok()?.len());
+            postcard::to_extend(substitute, &mut bytes).ok()?;
         }
-        // The command comes last, and is empty.
-        bytes.pop();
-        postcard::to_extend(&substitute?, &mut bytes).ok()?;
         Some(bytes)
     }
 
