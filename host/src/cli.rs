@@ -435,17 +435,31 @@ impl Cli {
             && let Some(Verb::Set(set)) = &mut client.command.verb
             && let Some(key) = set.unparsed.first()
         {
+            if key.starts_with('-') && !key[1..].bytes().all(|it| it.is_ascii_digit()) {
+                // It is an option that `set` lacks. Let clap say so, and suggest another. `mut_arg`
+                // would change the order of the operands.
+                let strict = |it: clap::Arg| {
+                    if it.get_id() == "unparsed" {
+                        it.allow_hyphen_values(false).allow_negative_numbers(true)
+                    } else {
+                        it
+                    }
+                };
+                let set = |set: clap::Command| set.mut_args(strict);
+                let client = |client: clap::Command| client.mut_subcommand("set", set);
+                Self::command().mut_subcommand("client", client).try_get_matches_from(words)?;
+            }
+            // Status 0 would tell a script that this value was stored.
+            let mut options = set.unparsed.iter().skip(1).take_while(|it| *it != "--");
+            if options.any(|it| it == "-h" || it == "--help") {
+                return Err(clap::Error::raw(ErrorKind::UnknownArgument, HELP_AFTER_KEY));
+            }
             let mut parser = AfterKey::command();
             // In the place of the value, only an option's full name counts.
             if set.unparsed.get(1).is_some_and(|word| word.starts_with("--server")) {
                 parser = parser.mut_arg("servers", |it| it.alias(None));
             }
-            let after = match parser.try_get_matches_from(&set.unparsed) {
-                Err(error) if error.kind() == ErrorKind::DisplayHelp => {
-                    return Self::try_parse_from(["coracle", "client", "set", "--help"]);
-                }
-                after => AfterKey::from_arg_matches(&after?)?,
-            };
+            let after = AfterKey::from_arg_matches(&parser.try_get_matches_from(&set.unparsed)?)?;
             set.operands = [key.clone()].into_iter().chain(after.value).chain(after.more).collect();
             let (contact, global) = (&mut client.contact, &mut cli.global);
             contact.timeout = after.contact.timeout.or(contact.timeout);
@@ -463,7 +477,7 @@ impl Cli {
 /// What follows the key of `client set`, which takes the place of the program's name. It has fewer
 /// options than `set`, so that a value such as `--ttl` stays a value.
 #[derive(Parser)]
-#[command(bin_name = "coracle client set KEY")]
+#[command(bin_name = "coracle client set KEY", disable_help_flag = true)]
 struct AfterKey {
     #[arg(allow_hyphen_values = true)]
     value: Option<String>,
@@ -542,6 +556,8 @@ pub fn refuse(subcommand: &str, why: String) -> ! {
     exit(&error, error.exit_code())
 }
 
+const HELP_AFTER_KEY: &str = "for the help, run `coracle client set --help`; to store -h or --help, \
+                              put -- before the key; nothing happened\n";
 const AFTER_HELP: &str = "\
 Exit status: 0 success; 1 failure; 2 wrong usage (for `client`: 1); 3 outcome unknown; 4 done, but
 the answer could not be written; 130 ended by a signal (for `node`: by a second one).";

@@ -68,7 +68,8 @@ pub enum Verb {
     /// Set a key, optionally with a condition, TTL or lease
     ///
     /// Options go before the key. What follows the key is the value, even with a leading hyphen,
-    /// unless it is --servers, --timeout or an option that all of coracle has. -- ends all options.
+    /// unless it is --servers, --timeout or an option that all of coracle has. -- ends all options,
+    /// and must precede a key that starts with a hyphen.
     #[command(visible_alias = "put", override_usage = SET_USAGE)]
     Set(SetArguments),
     /// Read a key, or without one the replicated integer

@@ -136,8 +136,11 @@ fn life(mut rest: &str) -> Result<(Life, &str), String> {
     let mut life = Life::Forever;
     loop {
         let (word, after) = split_verb(rest);
-        let Some(option) = set_option(word) else {
-            return Ok((life, if word == "--" { after } else { rest }));
+        let option = match set_option(word) {
+            Some(option) => option,
+            None if word == "--" => return Ok((life, after)),
+            None if word.starts_with("--") => return Err(UNKNOWN_OPTION.to_owned()),
+            None => return Ok((life, rest)),
         };
         let value;
         (value, rest) = word.split_once('=').map_or_else(|| split_verb(after), |it| (it.1, after));
@@ -159,6 +162,8 @@ fn life(mut rest: &str) -> Result<(Life, &str), String> {
     }
 }
 
+const UNKNOWN_OPTION: &str =
+    "the options of set are --ttl and --lease; a key that starts with -- needs quotes";
 /// Bounds the memory that an endless input takes. The cluster has its own, lower limit.
 const MAX_INPUT_BYTES: usize = 64 << 20;
 /// About the memory of an operation, beside its key and value.
@@ -231,6 +236,7 @@ mod tests {
             ("set k --ttl 1s v", "line 1: --ttl goes before the key"),
             ("set --if-absent k v", "line 1: a condition has a line of its own"),
             ("set --ttl 1s --lease 7 k v", "line 1: a key can have only one --ttl or --lease"),
+            ("set --tll 1s k v", "line 1: the options of set are --ttl and --lease"),
             ("set --ttl soon a b", "line 1: \"soon\" is not a duration"),
             ("set a 1\ndel \0lock", "line 2: the text is not UTF-8"),
             ("if-absent '\0lock'\nset a 1", "line 1: the text is not UTF-8"),

@@ -153,7 +153,8 @@ fn every_status_means_one_thing() {
     let status = |words: &[&str]| trio.client(words).code.unwrap();
     assert_eq!(status(&["set", "a", "1"]), 0);
     assert_eq!(status(&["set", "--lease", "1", "a", "1"]), 1);
-    assert_eq!(status(&["set", "--keys", "a"]), 0, "it is a key here, as ever");
+    assert_eq!(status(&["set", "--keys", "a"]), 1);
+    assert_eq!(status(&["set", "--", "--keys", "a"]), 0);
     assert_eq!(status(&["get", "--ttl", "3s", "a"]), 1);
     assert_eq!(status(&["get", "--json", "b"]), 2);
     assert_eq!(status(&["set", "--if-absent", "a", "1"]), 5);
