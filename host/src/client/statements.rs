@@ -9,7 +9,7 @@ use coracle_store::{Change, Mutation, Precondition, Version};
 use super::operands::{check_value, checked_key, checked_prefix, span};
 use crate::system::lines::{Line, Lines, MAX_LINE_BYTES};
 use crate::text::commands::{
-    LineError, only_word, set_option, split_pair, split_set, split_verb, split_word,
+    LineError, before_comment, only_word, set_option, split_pair, split_set, split_verb, split_word,
 };
 
 /// A change, and the input line number of each condition.
@@ -60,7 +60,7 @@ impl Transaction {
     }
 
     fn take(&mut self, line: &str, number: usize) -> Result<(), String> {
-        let (verb, rest) = split_verb(line);
+        let (verb, rest) = split_verb(before_comment(line, |word| word.starts_with('#')));
         if verb.is_empty() || verb.starts_with('#') {
             return Ok(());
         }
@@ -213,6 +213,24 @@ mod tests {
             let expected = Mutation::Set { key: b"k".to_vec(), value: value.into(), life };
             assert_eq!(read(line).unwrap().change.operations, [expected], "{line}");
         }
+    }
+
+    #[test]
+    fn a_comment_starts_where_it_does_in_a_shell() {
+        for (line, value) in [
+            ("set k 5432 # note", "5432"),
+            ("set k 'a # b'\t#it's --ttl\r", "a # b"),
+            ("set k it's Bob's # note", "it's Bob's"),
+            ("set k 'tis so # note", "'tis so"),
+            ("set k a#b", "a#b"),
+            (r##"set k {"colour": "x #f00"} # note"##, r##"{"colour": "x #f00"}"##),
+        ] {
+            assert_eq!(read(line).unwrap().change, Change::new().set("k", value), "{line}");
+        }
+        let lines = "if-value k v # a\nif-version k 7 # b\ndel k # c\ndel-prefix '' # d";
+        let plain = "if-value k v\nif-version k 7\ndel k\ndel-prefix ''";
+        assert_eq!(read(lines).unwrap().change, read(plain).unwrap().change);
+        assert!(read("set k #f00").is_err());
     }
 
     #[test]

@@ -25,7 +25,7 @@ use crate::text::commands::{decode, printable, refusal, value};
 use crate::text::print::{complain, print};
 
 use editor::Source;
-use request::{FORMS, Form, Request};
+use request::{FORMS, Form, Request, without_comment};
 use verdict::Verdict;
 
 /// A cluster's prompt, shared by the terminal and browsers.
@@ -113,7 +113,7 @@ impl Prompt {
                 Ok(Request::Quit) => return Ok(()),
                 Ok(Request::Nothing) => {}
                 Ok(request) => {
-                    match self.interpreter.answer(request.clone(), line.trim()) {
+                    match self.interpreter.answer(request.clone(), without_comment(&line)) {
                         Ok(answer) => print(&answer)?,
                         Err(why) => {
                             complain(why);
@@ -145,7 +145,7 @@ impl Interpreter {
                 let verb = line.split_whitespace().next().unwrap_or_default();
                 Err(format!("refused: {verb} is only allowed at the terminal; nothing happened"))
             }
-            Ok(request) => self.answer(request, line.trim()),
+            Ok(request) => self.answer(request, without_comment(line)),
             Err(why) => Err(format!("error: {why}; nothing happened")),
         }
     }
@@ -297,6 +297,6 @@ fn help(forms: &[&Form]) -> String {
 
 const HELP_END: &str = "\
 ID is a node's id, as in status, or the word leader; P is a probability such as 30% or 0.3.
-A line that starts with # is a comment.
+A # starts a comment at the start of a line, or if it stands alone.
 Tab completes, the arrow keys recall earlier lines, Ctrl-R searches them. Ctrl-C clears the line; on
 an empty line it quits, as Ctrl-D does.";

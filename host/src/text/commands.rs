@@ -14,7 +14,7 @@ use serde::Deserialize;
 
 pub use coracle_store::internal::integer::{to_number, value};
 pub use describe::{describe, describe_bytes, operations, printable};
-pub use words::{split_word, unquoted};
+pub use words::{before_comment, split_word, unquoted};
 
 /// A command in its wire encoding.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -87,6 +87,7 @@ impl Request {
     /// # Errors
     /// If it matches none of the [`FORMS`].
     pub fn parse(line: &str) -> Result<Self, RequestError> {
+        let line = without_comment(line);
         let (verb, rest) = split_verb(line);
         let alone = |request: Self, form| {
             if rest.is_empty() { Ok(request) } else { Err(LineError::Usage(form).into()) }
@@ -169,6 +170,11 @@ impl Request {
         }
         Self::parse(line)
     }
+}
+
+/// The line up to a `#` that stands alone. A value such as `#f00` needs no quotes at a prompt.
+pub fn without_comment(line: &str) -> &str {
+    commands::before_comment(line, |word| word == "#").trim()
 }
 
 fn sum(left: &str, right: &str) -> Result<Request, RequestError> {
@@ -323,6 +329,14 @@ mod tests {
     use std::assert_matches;
 
     use super::*;
+
+    #[test]
+    fn a_comment_may_follow_any_command() {
+        for line in ["set port 5432", "set colour #f00", "set k '#'", "expect k = v", "kill 1"] {
+            let commented = Request::parse(&format!("{line} # a note"));
+            assert_eq!(commented, Ok(Request::parse(line).expect(line)));
+        }
+    }
 
     fn act(line: &str) -> Action {
         match Request::parse(line) {

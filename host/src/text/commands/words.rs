@@ -39,6 +39,19 @@ pub fn unquoted(text: &str) -> Cow<'_, str> {
     }
 }
 
+/// The line up to its first unquoted word that `starts_comment`.
+pub fn before_comment(line: &str, starts_comment: fn(&str) -> bool) -> &str {
+    let mut rest = line.trim();
+    while let Some(word) = rest.split_whitespace().next() {
+        if starts_comment(word) {
+            return line.trim_end().strip_suffix(rest).unwrap_or(line).trim_end();
+        }
+        // A quote that nothing closes is text.
+        rest = split_word(rest).map_or_else(|_| rest[word.len()..].trim_start(), |it| it.1);
+    }
+    line
+}
+
 /// Splits at the closing quote.
 fn split_quoted(text: &str, quote: char) -> Option<(String, &str)> {
     let mut quoted = String::new();
