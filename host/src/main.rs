@@ -96,11 +96,8 @@ fn run(action: Action) -> ExitCode {
             }
             let cluster = cluster::start(&arguments);
             let served = cluster.and_then(|(cluster, leader)| Prompt::new(cluster).serve(leader));
-            served.unwrap_or_else(|error| match arguments.fault_seed() {
-                // A test has not passed even if only its reader has gone.
-                Some(_) => failed(format_args!("error: {error}")),
-                None => end(Err(error)),
-            })
+            // A script has not passed even if only its reader has gone.
+            served.unwrap_or_else(|error| failed(format_args!("error: {error}")))
         }
         Action::Bench(arguments) => {
             arguments.check().unwrap_or_else(|why| cli::refuse("bench", why));

@@ -82,7 +82,7 @@ impl Prompt {
     /// # Errors
     /// If reading or writing fails.
     pub fn serve(self, leader: NodeId) -> io::Result<ExitCode> {
-        let mut verdict = Verdict::new(self.tally.is_some());
+        let mut verdict = Verdict::default();
         let result = self.serve_terminal(leader, &mut verdict);
         #[cfg(feature = "http")]
         crate::node::http::end();
@@ -108,7 +108,7 @@ impl Prompt {
                 Line::Unreadable(why) => (Err(why.to_string()), String::new()),
                 Line::End => return Ok(()),
             };
-            verdict.on_line(&line);
+            verdict.on_line();
             match request {
                 Ok(Request::Quit) => return Ok(()),
                 Ok(Request::Nothing) => {}

@@ -69,7 +69,7 @@ fn classify(line: &str) -> Line {
         Line::End
     } else if line.contains(INVALID) {
         Line::Unreadable(NOT_TEXT)
-    } else if !line.ends_with('\n') && line.trim_ascii_end().contains('\r') {
+    } else if line.trim_ascii_end().contains('\r') {
         Line::Unreadable("lines end with carriage returns: end them with newlines")
     } else {
         Line::Text(line.trim_suffix('\n').to_owned())
@@ -127,6 +127,7 @@ mod tests {
     fn carriage_returns_do_not_end_lines() {
         let refused = "lines end with carriage returns: end them with newlines";
         assert_eq!(lines(b"add 5\rget\r"), [Line::Unreadable(refused)]);
+        assert_eq!(lines(b"# a test\rexpect 5\r\n"), [Line::Unreadable(refused)]);
         assert_eq!(lines(b"get\r"), [text("get\r")]);
     }
 

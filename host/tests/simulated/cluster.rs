@@ -91,9 +91,9 @@ fn a_line_that_is_wrong_is_an_error_and_the_next_one_is_served() {
     answer(&mut cluster, &format!("set {key} {value}"), "committed: set kkk");
     answer(&mut cluster, &format!("get {key}"), &format!("{key} = {value}"));
     cluster.send("quit");
-    assert_eq!(cluster.status().code(), Some(2));
+    assert_eq!(cluster.status().code(), Some(1));
     let errors = cluster.errors();
-    let errors = errors.strip_suffix("error: line 1 of the script is invalid\n").expect(&errors);
+    let errors = errors.strip_suffix("error: the script has failed at line 12\n").expect(&errors);
     assert_eq!(errors.lines().count(), count, "{errors}");
     let is_clear = |line: &str| {
         let is_error = line.starts_with("error: ") || line.starts_with("refused: ");
@@ -190,7 +190,7 @@ fn two_of_three_serve_and_one_of_three_says_that_it_cannot() {
     cluster.send("kill leader");
     cluster.expect_error("refused: no node can lead: of 3 voters, 2 must reach each other");
     cluster.send("quit");
-    assert!(cluster.status().success());
+    assert_eq!(cluster.status().code(), Some(1));
 }
 
 #[test]

@@ -13,7 +13,8 @@ use crate::text::timing::{DurationRange, TimingArguments};
 /// `coracle cluster`.
 #[derive(Args)]
 #[command(
-    after_help = "With piped commands, the exit status is 1 if a `check` or an `expect` has failed."
+    after_help = "With piped commands, the exit status is 1 if a `check`, an `expect` or an action \
+                  such as `kill` has failed, and otherwise 2 if a line is invalid."
 )]
 pub struct ClusterArguments {
     /// Number of nodes [default: those in --data-dir, or 3]

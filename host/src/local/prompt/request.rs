@@ -308,7 +308,7 @@ pub const FORMS: [Form; 39] = [
     form("quit", "", "stop the nodes and exit"),
 ];
 
-pub const EXPECT: &str = "expect";
+const EXPECT: &str = "expect";
 
 /// The word that refers to the current leader in place of an id.
 pub const LEADER: &str = "leader";

@@ -37,5 +37,5 @@ fn what_is_wrong_stands_on_standard_error() {
     );
     cluster.send("quit");
     assert_eq!(cluster.status().code(), Some(1));
-    assert!(cluster.errors().ends_with("\nerror: the script has failed at line 5\n"));
+    assert!(cluster.errors().ends_with("\nerror: the script has failed at line 3\n"));
 }

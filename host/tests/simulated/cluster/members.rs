@@ -51,7 +51,7 @@ fn nodes_join_and_leave_until_all_are_others_and_the_folder_holds_these() {
     let none = "refused: there is no node 1; there are 4,5,6; nothing happened\n";
     first.expect_error(&none.repeat(2));
     first.send("quit");
-    assert!(first.status().success());
+    assert_eq!(first.status().code(), Some(1));
     assert_eq!(folders(&folder), ["node-4", "node-5", "node-6"]);
     let (mut later, nodes) = cluster(&kept);
     assert_eq!(nodes.len(), 3);

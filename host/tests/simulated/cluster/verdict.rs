@@ -73,10 +73,14 @@ fn the_pause_of_an_election_does_not_count_as_no_leader() {
 }
 
 #[test]
-fn any_script_fails_for_an_invalid_line_and_a_test_also_for_a_refused_fault() {
+fn a_script_fails_for_an_invalid_line_or_a_refused_action() {
     let code =
         |options: &[&str], script: &[&str]| play(&[&["-n", "1"], options].concat(), script).0;
-    assert_eq!(code(&[], &["kill 4", "check"]), 0);
+    for action in ["kill 4", "now kill 4", "remove 4", "transfer 4", "promote 4", "demote 1"] {
+        assert_eq!(code(&[], &[action]), 1, "{action}");
+    }
+    assert_eq!(code(&[], &["kill 1", "add 1", "get", "members"]), 0);
+    assert_eq!(code(&[], &["set a b\rexpect a = c"]), 2);
     assert_eq!(code(&[], &["loss 30", "check"]), 2);
     assert_eq!(code(&[], &["expct 0"]), 2);
     assert_eq!(code(&[], &["loss 30", "expect 0"]), 2);
@@ -84,6 +88,16 @@ fn any_script_fails_for_an_invalid_line_and_a_test_also_for_a_refused_fault() {
     assert_eq!(code(&["--seed", "1"], &["expct 0"]), 2);
     assert_eq!(code(&[], &["kill 4", "expect 0"]), 1);
     assert_eq!(code(&[], &["frob", "expect 1"]), 1);
+}
+
+#[test]
+fn a_script_fails_for_a_line_that_cannot_be_read() {
+    for script in [&b"set drink tea\nexpect drink = caf\xe9\n"[..], b"add 1\rexpect 2\r"] {
+        let (mut cluster, _) = quick_cluster(&["-n", "1"]);
+        cluster.send_bytes(script);
+        cluster.end_input();
+        assert_eq!(cluster.status().code(), Some(2), "{}", cluster.errors());
+    }
 }
 
 #[test]
@@ -126,9 +140,9 @@ fn the_faults_of_the_options_outlast_the_cuts_of_a_chistributed_script() {
 }
 
 #[test]
-fn a_test_whose_output_is_closed_does_not_pass() {
+fn a_script_whose_output_is_closed_does_not_pass() {
     let port = base_port();
-    let mut cluster = Process::start_mute(&["cluster", "--base-port", &port, "--seed", "1"]);
+    let mut cluster = Process::start_mute(&["cluster", "--base-port", &port]);
     cluster.close_output();
     cluster.try_send("expect 0");
     cluster.end_input();

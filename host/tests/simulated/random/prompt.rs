@@ -14,7 +14,7 @@ fn a_cluster_recovers_from_any_session_and_keeps_its_data() {
         (0..12).for_each(|_| user.type_anything());
         if random_below(2) == 0 {
             user.cluster.send("quit");
-            assert_eq!(user.cluster.status().code(), Some(user.has_failed_check.into()));
+            assert_eq!(user.cluster.status().code(), Some(user.has_failed_step.into()));
             let sealed = Some(kind).filter(|kind| *kind == "--sealed");
             user = User::start(
                 &[&["--data-dir", folder.path()], sealed.as_slice()].concat(),
@@ -43,13 +43,13 @@ fn a_cluster_without_disks_recovers_from_any_session_once_all_nodes_restart() {
 struct User {
     cluster: Process,
     ledger: Ledger,
-    has_failed_check: bool,
+    has_failed_step: bool,
 }
 
 impl User {
     fn start(options: &[&str], ledger: Ledger) -> Self {
         println!("$ coracle cluster {}", options.join(" "));
-        Self { cluster: quick_cluster(options).0, ledger, has_failed_check: false }
+        Self { cluster: quick_cluster(options).0, ledger, has_failed_step: false }
     }
 
     /// Types a line, and returns what it prints on both streams.
@@ -61,10 +61,10 @@ impl User {
         let output: String = lines.take_while(|line| !line.starts_with("quit")).collect();
         let has_failed = || self.cluster.errors()[known..].lines().any(|it| !it.starts_with('['));
         assert!(eventually(|| !output.is_empty() || has_failed()), "{line} has no answer");
+        let may_fail = ["add", "get", "members", "status"].iter().any(|it| line.starts_with(it));
+        self.has_failed_step |= output.is_empty() && !may_fail;
         let answer = output + &self.cluster.errors()[known..];
         print!("coracle> {line}\n{answer}");
-        self.has_failed_check |=
-            answer.lines().any(|it| line == "check" && it.starts_with("failed: "));
         let lost_data = WITHOUT_DISKS.iter().filter(|_| !self.ledger.may_forget);
         for text in NEVER_TRUE.iter().chain(lost_data) {
             assert!(!answer.contains(text), "a misleading answer: {answer}");
