@@ -234,7 +234,7 @@ pub enum Action {
     ///   1    an error
     ///   2    the lock was lost, and the command was terminated
     ///   5    the lock was not free in time (--try, --wait); nothing happened
-    ///   123  --on-loss failed
+    ///   123  --on-loss failed for longer than --on-loss-retry
     ///   124  --on-gain timed out
     ///   125  the command's guard failed
     ///   126  the command cannot be run

@@ -77,12 +77,10 @@ pub struct HoldArguments {
     /// Shell command to run after COMMAND, before releasing the lock
     #[arg(long, value_name = "COMMAND", allow_hyphen_values = true)]
     on_loss: Option<String>,
-    /// Keep the lock and retry a failed --on-loss every second for this long
-    ///
-    /// Then the lock is released anyway. Use a long time, such as 7d, if the next holder must not
-    /// start before the hook has succeeded.
-    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = duration::parse_seconds)]
-    on_loss_retry: Duration,
+    /// Release the lock once --on-loss has failed for this long [default: keep the lock, and retry
+    /// every second until it succeeds]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds)]
+    on_loss_retry: Option<Duration>,
     /// Kill --on-gain or --on-loss after this time
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration::parse_seconds)]
     hook_timeout: Duration,

@@ -296,6 +296,8 @@ fn inherited(number: i32, is_written: bool) -> io::Result<File> {
 
 /// The variable that holds the fencing token.
 pub const TOKEN: &str = "CORACLE_TOKEN";
+/// The pause before a failed `--on-loss` runs again.
+pub const RETRY_AFTER: Duration = Duration::from_secs(1);
 const ORDER_BYTES: usize = 16;
 const FAILED: u8 = b'f';
 const LATE: u8 = b't';

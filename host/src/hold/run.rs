@@ -3,7 +3,7 @@
 mod line;
 
 use std::path::PathBuf;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
@@ -111,7 +111,7 @@ impl<'a> Hold<'a> {
             on_gain: arguments.on_gain.clone(),
             command: arguments.command.clone(),
             on_loss: arguments.on_loss.clone(),
-            on_loss_retry: arguments.on_loss_retry,
+            on_loss_retry: arguments.on_loss_retry.unwrap_or(Duration::MAX),
             hook_timeout: arguments.hook_timeout,
             reach,
             has_own_proc: reach.can_mount_proc()?,
@@ -178,13 +178,13 @@ impl<'a> Hold<'a> {
         self.notifier.tell("STOPPING=1");
         self.give_back(held);
         if status.is_none() {
-            self.clean_up(&token, self.marker.clone().as_ref());
+            self.clean_up_with_retries(&token);
         }
         HAS_ENDED.store(true, Ordering::Relaxed);
         match status {
             Some(status) if !course.is_killed && !course.is_lost => {
                 let status = self.conclude(status, &course);
-                self.linger();
+                self.pause(self.arguments.linger.unwrap_or_default());
                 place.leave();
                 Ok(status)
             }
@@ -234,8 +234,7 @@ impl<'a> Hold<'a> {
                         self.give_back(held);
                     }
                     TaskEvent::Survivors => self.say(SURVIVORS),
-                    TaskEvent::Retrying if course.is_lost => self.say("retrying --on-loss"),
-                    TaskEvent::Retrying => self.say("keeping the lock, and retrying --on-loss"),
+                    TaskEvent::Retrying => self.on_retrying(course.is_lost),
                     TaskEvent::Unclean => course.is_unclean = true,
                     TaskEvent::Ended(status) => ended = Some(status),
                 }
@@ -262,6 +261,18 @@ impl<'a> Hold<'a> {
         }
     }
 
+    fn on_retrying(&self, is_lost: bool) {
+        if is_lost {
+            return self.say("retrying --on-loss");
+        }
+        self.say("keeping the lock, and retrying --on-loss");
+        let id = std::process::id();
+        self.say(&format!("if nothing is left to undo, `kill -9 {id}` lets the lock expire"));
+        if let Err(error) = postpone_kill() {
+            self.say(&format!("the service manager's stop timeout cannot be extended: {error}"));
+        }
+    }
+
     /// Explains a failure under a lock that was never lost, and returns the exit status.
     fn conclude(&self, status: u8, course: &Course) -> u8 {
         let has_failed = status != 0 && !course.is_stopped;
@@ -271,13 +282,13 @@ impl<'a> Hold<'a> {
         if !course.is_unclean {
             return status;
         }
-        self.say("releasing the lock although --on-loss has failed; see --on-loss-retry");
+        self.say("releasing the lock although --on-loss has failed, as --on-loss-retry asks");
         if has_failed { status } else { UNCLEAN }
     }
 
-    fn linger(&mut self) {
-        let ended = Instant::now();
-        while self.arguments.linger.is_some_and(|linger| ended.elapsed() < linger) {
+    fn pause(&mut self, duration: Duration) {
+        let begun = Instant::now();
+        while begun.elapsed() < duration {
             self.show_life();
             thread::sleep(LOOK);
         }
@@ -304,23 +315,37 @@ impl<'a> Hold<'a> {
         true
     }
 
-    /// Runs `--on-loss` on behalf of a reaper that was killed. Otherwise two machines could have
-    /// the same address.
-    fn clean_up(&mut self, token: &str, marker: Option<&Marker>) {
+    /// Does the work of a reaper that was killed. Otherwise two machines could have the same
+    /// address.
+    fn clean_up_with_retries(&mut self, token: &str) {
+        let (begun, mut marker) = (Instant::now(), self.marker.clone());
+        let mut is_told = false;
+        while !self.clean_up(token, marker.take().as_ref())
+            && begun.elapsed() + guard::RETRY_AFTER <= self.task.on_loss_retry
+        {
+            if !mem::replace(&mut is_told, true) {
+                self.on_retrying(false);
+            }
+            self.pause(guard::RETRY_AFTER);
+        }
+    }
+
+    /// Runs `--on-loss` once, if there is one. Returns whether it succeeded.
+    fn clean_up(&mut self, token: &str, marker: Option<&Marker>) -> bool {
         if self.task.on_loss.is_none() {
-            return;
+            return true;
         }
         let command = guard::cleanup(&self.task, &self.environment(token), marker);
         let ended = command.and_then(|mut command| command.spawn()).and_then(|mut child| {
             while child.try_wait()?.is_none() {
-                self.show_life();
-                thread::sleep(LOOK);
+                self.pause(LOOK);
             }
-            Ok(())
+            child.wait()
         });
-        if let Err(error) = ended {
+        if let Err(error) = &ended {
             self.say(&format!("the command of --on-loss cannot be run: {error}"));
         }
+        ended.is_ok_and(|status| status.success())
     }
 
     /// The variables to set or remove for the command and the hooks.
@@ -396,6 +421,26 @@ fn heed() -> io::Result<Receiver<i32>> {
         }
     })?;
     Ok(told)
+}
+
+/// Keeps systemd from killing this process while it stops, which would free the lock. A shutdown
+/// ends the resource anyway, and must not hang.
+fn postpone_kill() -> io::Result<()> {
+    if env::var_os("NOTIFY_SOCKET").is_none() {
+        return Ok(());
+    }
+    let is_shutdown = || {
+        let state = Command::new("systemctl").arg("is-system-running").output();
+        state.is_ok_and(|state| state.stdout.trim_ascii() == b"stopping")
+    };
+    let extend = move || {
+        let notifier = Notifier::new();
+        while !is_shutdown() {
+            notifier.tell("EXTEND_TIMEOUT_USEC=30000000");
+            thread::sleep(guard::RETRY_AFTER);
+        }
+    };
+    threads::spawn("timeout", extend).map(drop)
 }
 
 /// Whether a signal is meant only for the command.

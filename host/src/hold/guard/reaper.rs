@@ -21,8 +21,8 @@ use nix::time::ClockId;
 use super::super::code;
 use super::stage::{self, Link};
 use super::{
-    Cgroup, GONE, KILLED, Marker, RETRYING, SURVIVORS, TOKEN, Task, UNCLEAN, first, inherited,
-    option, report, tree, warn,
+    Cgroup, GONE, KILLED, Marker, RETRY_AFTER, RETRYING, SURVIVORS, TOKEN, Task, UNCLEAN, first,
+    inherited, option, report, tree, warn,
 };
 
 /// Runs the task under a guard. Returns its status once all its processes are gone.
@@ -65,7 +65,7 @@ pub fn run(task: &Task, link: &Link, marker: Option<&Marker>) -> io::Result<u8> 
     Ok(code(status))
 }
 
-/// Runs only `--on-loss`, once: with a marker, only if that is still set.
+/// Runs only `--on-loss`, once: with a marker, only if that is still set. Returns 1 if it fails.
 pub fn clean(task: &Task, marker: Option<&Marker>) -> io::Result<u8> {
     let mut reaper = Reaper::new()?;
     let marked = match marker.map(Marker::own).transpose()? {
@@ -74,10 +74,10 @@ pub fn clean(task: &Task, marker: Option<&Marker>) -> io::Result<u8> {
         // Another process was faster.
         Some(_) => return Ok(0),
     };
-    reaper.clean(task)?.into_iter().for_each(warn);
+    let problem = reaper.clean(task)?.inspect(|problem| warn(problem));
     clear(marked)?;
     reaper.sweep(CLEAN_AFTER)?;
-    Ok(0)
+    Ok(problem.is_some().into())
 }
 
 /// Sets the marker. A file that cannot be written is no reason to leave the service down.
@@ -208,7 +208,6 @@ const PAUSE_MILLISECONDS: u8 = 40;
 /// The kernel may not repeat a signal that was ignored, so a second timer covers a stop that comes
 /// just after the first has fired.
 const WAKE_AFTER: [Duration; 2] = [Duration::from_millis(60), Duration::from_secs(1)];
-const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Processes that outlive SIGKILL this long are reported.
 const REPORT_AFTER: Duration = Duration::from_secs(1);
 /// After this much more time `--on-loss` runs in spite of them.

@@ -59,7 +59,7 @@ impl Hold<'_> {
                     self.say("waiting for the --on-loss of an earlier holder on this machine");
                 }
                 let waited = held_since.get_or_insert_with(Instant::now).elapsed();
-                let longest = self.task.hook_timeout + self.task.on_loss_retry;
+                let longest = self.task.hook_timeout.saturating_add(self.task.on_loss_retry);
                 // If it is late already, the next renewal will do.
                 if (is_clean || waited > longest) && now() < deadline(&held).stop {
                     return Ok(held);

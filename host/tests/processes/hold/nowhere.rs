@@ -13,7 +13,8 @@ use crate::unread::full_pipe;
 fn a_holder_whose_errors_nobody_reads_runs_and_stops_its_command() {
     let locks = Locks::start("hold-unread");
     let (_reader, writer, _) = full_pipe();
-    let words = ["a", "--on-loss", "exit 1", "--", "sh", "-c", "echo up; exec sleep 100"];
+    let hook = ["--on-loss", "exit 1", "--on-loss-retry", "3s"];
+    let words = [&hook[..], &["a", "--", "sh", "-c", "echo up; exec sleep 100"]].concat();
     let mut hold = Process::start_with_errors(&locks.words(&words), writer);
     hold.expect("up");
     hold.signal(Signal::TERM);
@@ -38,8 +39,9 @@ fn a_holder_that_hangs_loses_the_lock() {
 fn a_hook_that_hangs_is_killed_and_the_lock_is_freed() {
     let locks = Locks::start("hold-hook-timeout");
     for (hook, status, output) in [("--on-gain", 124, ""), ("--on-loss", 123, "ran\n")] {
+        let limits = ["--hook-timeout", "200ms", "--on-loss-retry", "0s"];
         let hang = "trap '' TERM; sleep 100; :";
-        let ended = locks.ended(&["--hook-timeout", "200ms", hook, hang, "a", "--", "echo", "ran"]);
+        let ended = locks.ended(&[&limits[..], &[hook, hang, "a", "--", "echo", "ran"]].concat());
         assert_eq!((ended.code, &ended.output[..]), (Some(status), output), "{ended:?}");
         assert!(ended.errors.contains(&format!("{hook} has not ended within 200ms")), "{ended:?}");
         assert_eq!(locks.ended(&["--try", "a", "--", "true"]).code, Some(0));

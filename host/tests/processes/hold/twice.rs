@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::{Locks, child, exists, guard};
-use crate::kit::{CORACLE, Process, Signal, eventually, signal_process};
+use crate::kit::{CORACLE, NotifySocket, Process, Signal, eventually, signal_process};
 
 /// Ignores SIGTERM, and prints the id of a grandchild in another session.
 const STUBBORN: &str =
@@ -66,13 +66,13 @@ fn a_failed_on_loss_keeps_the_lock_until_a_retry_succeeds() {
     let locks = Locks::start("hold-retry");
     let file = locks.folder.join("unmounted");
     let hook = format!("test -e {file}; status=$?; echo tried; exit $status");
-    let mut first = locks.start_hold(&["--on-loss", &hook, "--on-loss-retry", "1h", "a"]);
+    let mut first = locks.start_hold(&["--on-loss", &hook, "a"]);
     first.expect_error("held, with token");
     let mut second = locks.start_hold(&["a", "--", "test", "-e", &file]);
     second.expect_error("waiting behind 1");
     first.signal(Signal::TERM);
     first.expect_error("a: keeping the lock, and retrying --on-loss\n");
-    (0..2).for_each(|_| first.expect("tried"));
+    (0..6).for_each(|_| first.expect("tried"));
     assert_eq!(locks.ended(&["--try", "a", "--", "true"]).code, Some(5));
     fs::write(&file, "").unwrap();
     assert_eq!(first.status().code(), Some(0), "{}", first.errors());
@@ -82,7 +82,15 @@ fn a_failed_on_loss_keeps_the_lock_until_a_retry_succeeds() {
 #[test]
 fn an_on_loss_that_never_succeeds_is_reported_and_run_again_at_the_next_start() {
     let locks = Locks::start("hold-unclean");
-    let failed = locks.ended(&["--on-loss", "echo tried; exit 9", "a", "--", "true"]);
+    let failed = locks.ended(&[
+        "--on-loss",
+        "echo tried; exit 9",
+        "--on-loss-retry",
+        "3s",
+        "a",
+        "--",
+        "true",
+    ]);
     assert_eq!(failed.code, Some(123), "{failed:?}");
     assert!(failed.output.starts_with("tried\ntried\n"), "{failed:?}");
     assert!(failed.errors.contains("releasing the lock although --on-loss has"), "{failed:?}");
@@ -94,9 +102,18 @@ fn an_on_loss_that_never_succeeds_is_reported_and_run_again_at_the_next_start() 
 }
 
 #[test]
+fn a_failed_on_loss_extends_the_stop_timeout_of_the_service_manager() {
+    let locks = Locks::start("hold-retry-systemd");
+    let socket = NotifySocket::bind(&locks.folder);
+    let variable = format!("NOTIFY_SOCKET={}", socket.path);
+    let _hold = locks.start_within(&["env", &variable], &["--on-loss", "false", "a", "--", "true"]);
+    (0..2).for_each(|_| socket.skip_to("EXTEND_TIMEOUT_USEC="));
+}
+
+#[test]
 fn retries_of_on_loss_end_with_hold() {
     let locks = Locks::start("hold-retry-killed");
-    let words = ["--on-loss", "false", "--on-loss-retry", "1h", "a", "--", "true"];
+    let words = ["--on-loss", "false", "a", "--", "true"];
     let mut hold = locks.start_hold(&words);
     hold.expect_error("retrying --on-loss");
     hold.kill();
