@@ -7,6 +7,7 @@ cfg_select! {
     linux => {
         mod claim;
         mod copies;
+        pub mod delegation;
         pub mod guard;
         mod outage;
         pub mod program;
@@ -75,6 +76,8 @@ pub struct HoldArguments {
     #[arg(long, value_name = "COMMAND", allow_hyphen_values = true)]
     on_gain: Option<String>,
     /// Shell command to run after COMMAND, before releasing the lock
+    ///
+    /// Use it to stop what a kill does not end, such as the container of `docker run`.
     #[arg(long, value_name = "COMMAND", allow_hyphen_values = true)]
     on_loss: Option<String>,
     /// Release the lock once --on-loss has failed for this long [default: keep the lock, and retry

@@ -15,6 +15,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 use signal_hook::iterator::Signals;
 
 use super::claim::{self, Claim};
+use super::delegation::Delegation;
 use super::guard::{
     self, Account, Cleanup, Deadline, Guarded, Marker, Reach, TOKEN, Task, TaskEvent,
 };
@@ -145,8 +146,19 @@ impl<'a> Hold<'a> {
         Ok(hold)
     }
 
-    /// Finds out now, not at the failover, that the command cannot be run.
+    /// Finds out now, not at the failover, that the command cannot be run or stopped.
     fn check_task(&self) -> Result<(), ExitCode> {
+        if let Some(Delegation { tool, is_detached }) = Delegation::of(&self.task.command)
+            && self.task.on_loss.is_none()
+            // A stop command does not run for a command that has ended by itself.
+            && (is_detached || self.task.stop_command.is_none())
+        {
+            return Err(failed(format_args!(
+                "error: killing {tool} does not end what it starts, so that could run on two \
+                 machines. Say how to stop it, as in --on-loss 'docker rm --force NAME'; nothing \
+                 happened"
+            )));
+        }
         if let Err(error) = self.task.account.check() {
             return Err(failed(format_args!("error: {error}; nothing happened")));
         }

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use super::containers::naming::{Naming, Selector};
 use super::unit_files::agent_unit;
+use crate::hold::delegation::ENGINE_TOOLS;
 use crate::hold::guard::TOKEN;
 use crate::hold::guard::units::control_group;
 use crate::system::systemd::Systemd;
@@ -145,8 +146,5 @@ impl<'a> Part<'a> {
         }
     }
 }
-
-/// The command-line tools of container engines that have a daemon.
-pub const ENGINE_TOOLS: [&str; 6] = ["ctr", "docker", "docker-compose", "incus", "lxc", "nerdctl"];
 const FIRST_LOOK: Duration = Duration::from_millis(100);
 const OBSERVED: Duration = Duration::from_secs(30);

@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use coracle_service::Definition;
 
-use super::clients::{Clients, ENGINE_TOOLS, Part};
+use super::clients::{Clients, Part};
 use super::containers::Containers;
 use super::containers::engine::{self, Engine};
 use super::containers::naming::{self, Naming};
 use super::properties::Properties;
 use super::site::Site;
 use super::units::Units;
+use crate::hold::delegation::{OTHER_TOOLS, tool};
 use crate::hold::guard::units::{Escaped, escaped};
 use crate::system::systemd::Systemd;
 
@@ -219,13 +220,9 @@ fn grouped_instance<'a>(unit: &str, shown: &'a Properties) -> Option<&'a str> {
 
 /// On a standby there is no process to look at, and a mount or a virtual machine never shows in one.
 fn why_delegating(path: &str) -> Option<String> {
-    let is_tool = |program: &&str| ENGINE_TOOLS.contains(program) || OTHER_TOOLS.contains(program);
-    let program = path.rsplit('/').next().filter(is_tool)?;
+    let program = tool(path)?;
     Some(format!("it runs {program}, whose work continues elsewhere"))
 }
-
-/// Further programs whose work is always done by a daemon or the kernel.
-const OTHER_TOOLS: [&str; 4] = ["machinectl", "mount", "systemd-run", "virsh"];
 /// What the functions here read.
 pub const PROPERTIES: &str = "Type,RemainAfterExit,Delegate,KillMode,SubState,ControlGroup,\
     ExecStartPre,ExecStart,ExecStop,ExecStopPost";

@@ -12,6 +12,7 @@ use coracle_store::lock::now;
 use signal_hook::consts::SIGTERM;
 
 use super::{ClientError, LOOK_INTERVAL, MARGIN};
+use crate::hold::delegation::Delegation;
 use crate::hold::guard::{Deadline, Guarded, Task, TaskEvent};
 use crate::hold::program;
 use crate::system::signals;
@@ -27,9 +28,15 @@ pub fn accompany(
 ) -> Result<ExitCode, ClientError> {
     let failed = |error: io::Error| ClientError::Message(format!("error: {program}: {error}"));
     let say = |what: &str| logging::say_within(format!("{program}: {what}\n"), LOOK_INTERVAL);
-    program::check(program.as_ref()).map_err(failed)?;
     let words = iter::once(program).chain(arguments.iter().map(String::as_str));
     let task = Task { command: words.map(OsString::from).collect(), ..Task::default() };
+    if let Some(Delegation { tool, .. }) = Delegation::of(&task.command) {
+        return Err(ClientError::Message(format!(
+            "error: killing {tool} does not end what it starts, so that could outlive the lease. \
+             Use `coracle hold` with --on-loss; the command has not run"
+        )));
+    }
+    program::check(program.as_ref()).map_err(failed)?;
     let running = Arc::new(OnceLock::new());
     let killer = Arc::clone(&running);
     // The first signal is passed on below; the second one ends both at once.
