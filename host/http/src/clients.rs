@@ -31,6 +31,8 @@ pub struct Clients {
     pub streams: Budget,
     /// The long values that lists keep until they are sent.
     pub listed: Budget,
+    /// The keys and short values of lists with many keys.
+    pub long_lists: Budget,
     /// Long commands in flight. The member and its log each hold a copy of them.
     pub commands: Budget,
 }
@@ -53,6 +55,7 @@ impl Clients {
             sessions: Sessions::new(backend),
             streams: Budget::new(BUFFER_BYTES, SHORT_BYTES),
             listed: Budget::new(BUFFER_BYTES, SHORT_BYTES),
+            long_lists: Budget::new(BUFFER_BYTES, SHORT_BYTES),
             commands: Budget::new(COMMAND_BYTES, SHORT_COMMAND_BYTES),
         })
     }

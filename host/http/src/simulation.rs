@@ -194,3 +194,25 @@ fn a_slow_reader_gets_the_listed_values_although_they_have_left_the_history() {
         assert_eq!(firsts, b"11");
     });
 }
+
+#[test]
+fn a_list_of_many_keys_shows_the_state_at_its_start() {
+    Sim::test(|sim| {
+        sim.cluster(1, &Spec::default());
+        sim.client(&[1]).need_versions().unwrap();
+        let api = Api::new(sim, 1);
+        let all = |value: u8| -> Vec<Step> {
+            (0..2500).map(|key| (format!("list/{key:04}"), Some(vec![value]))).collect()
+        };
+        for (query, count) in [("", 2500), ("&after=list/0099&limit=2000", 2000)] {
+            api.transact(&all(b'1')).unwrap();
+            let target = format!("/v1/kv?prefix=list/{query}");
+            let (process, _, body) = api.send(("GET", &target, String::new()), &|| ()).unwrap();
+            api.transact(&all(b'2')).unwrap();
+            let bytes = api.run(&process, to_bytes(body, usize::MAX), &|| ()).unwrap().unwrap();
+            let items: Vec<Value> = serde_json::from_slice(&bytes).unwrap();
+            assert_eq!(items.len(), count);
+            assert!(items.iter().all(|item| item["value"] == "1"), "{query}");
+        }
+    });
+}

@@ -4,7 +4,7 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use coracle::Epoch;
-use coracle_store::internal::json;
+use coracle_store::internal::{Reader, Span, json};
 use coracle_store::{Client, Content, Item};
 
 use super::arguments::ListArguments;
@@ -40,11 +40,17 @@ pub fn run(
     } else {
         let bar = progress::show(client);
         let most = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
-        let page = client.page(prefix, after.as_ref().map(String::as_bytes), most)?;
-        let is_whole = !is_json || *is_brief;
-        let items = if is_whole { page.items } else { with_long_values(page.items, client)? };
+        let after = after.as_ref().map(String::as_bytes);
+        let page = if is_json && !is_brief {
+            client.need_versions()?;
+            let span = Span { prefix: prefix.as_bytes(), after, most };
+            let entries = Reader::Session(client).list(span, true)?.entries;
+            (entries.map(|entry| entry.to_item()).collect(), false)
+        } else {
+            client.page(prefix, after, most).map(|page| (page.items, !page.is_last))?
+        };
         bar.finish_and_clear();
-        (items, !page.is_last)
+        page
     };
     let mut output = io::BufWriter::new(os::stdout().lock());
     let mut lines = items.iter().map(|item| line(item, *is_brief, is_json, client.epoch()));
@@ -56,20 +62,6 @@ pub fn run(
         complain(format_args!("there are more: --after '{}'", printable(&last.key)));
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Fetches the long values that a page omits. A value that changed meanwhile comes with its new
-/// version.
-fn with_long_values(items: Vec<Item>, client: &mut Client) -> Result<Vec<Item>, ClientError> {
-    let mut whole = Vec::with_capacity(items.len());
-    for mut item in items {
-        if item.value.whole().is_none() {
-            let Some(found) = client.read(&item.key)? else { continue };
-            (item.version, item.value) = (found.version, Content::Whole(found.value));
-        }
-        whole.push(item);
-    }
-    Ok(whole)
 }
 
 fn line(item: &Item, is_brief: bool, is_json: bool, epoch: Option<Epoch>) -> String {

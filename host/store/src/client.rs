@@ -30,7 +30,7 @@ use transport::{CommandError, Request, Transport, complete};
 
 pub use clock::Until;
 pub use lease::{LeaseGuard, LeaseKeeper};
-pub use list::{Listing, Page};
+pub use list::{Listing, Page, Span};
 pub use reader::{Entries, Entry, Reader};
 pub use usage::{Resources, Usage, resources};
 pub use watch::Watch;

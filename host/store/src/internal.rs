@@ -5,7 +5,7 @@ pub use crate::backup::imported_backup;
 pub use crate::client::transport::{
     CommandError, Committed, Renewal, Request, Transport, complete,
 };
-pub use crate::client::{Entries, Entry, Reader, Resources, operations, resources};
+pub use crate::client::{Entries, Entry, Reader, Resources, Span, operations, resources};
 pub use crate::local::{LocalMember, LocalWatch};
 pub use crate::lock::claim::{Claim, ParseClaimError};
 pub use crate::lock::contender::Next;

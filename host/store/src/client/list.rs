@@ -28,6 +28,23 @@ pub struct Page {
     pub is_last: bool,
 }
 
+/// The first `most` keys with a prefix that follow `after`.
+#[derive(Clone, Copy, Debug)]
+pub struct Span<'a> {
+    /// How the keys start.
+    pub prefix: &'a [u8],
+    /// The last key of the previous page.
+    pub after: Option<&'a [u8]>,
+    /// The maximum number of keys.
+    pub most: usize,
+}
+
+impl<'a> Span<'a> {
+    pub(crate) const fn all(prefix: &'a [u8]) -> Self {
+        Self { prefix, after: None, most: usize::MAX }
+    }
+}
+
 impl Listing {
     /// The cursor of the first change after this listing, for [`Client::watch`].
     #[must_use]
@@ -59,7 +76,7 @@ impl Client {
         progress: impl FnMut(usize),
     ) -> Result<Listing, StoreError> {
         self.need_versions()?;
-        self.gather(prefix.as_ref(), progress, true)
+        Ok(self.gather(Span::all(prefix.as_ref()), progress, true)?.0)
     }
 
     /// Like [`list`](Self::list), but returns only the lengths of long values.
@@ -72,16 +89,15 @@ impl Client {
         progress: impl FnMut(usize),
     ) -> Result<Listing, StoreError> {
         self.need_versions()?;
-        self.gather(prefix.as_ref(), progress, false)
+        Ok(self.gather(Span::all(prefix.as_ref()), progress, false)?.0)
     }
 
     /// Lists up to `most` keys with a prefix, starting after `after`.
     ///
-    /// Unless it is the whole list, this is not a snapshot: two pages, or parts of a long one, may
-    /// reflect different versions.
+    /// A page shows one version, but the next page may show a later one.
     ///
     /// # Errors
-    /// If no node can answer.
+    /// As for [`list`](Self::list).
     pub fn page(
         &mut self,
         prefix: impl AsRef<[u8]>,
@@ -89,83 +105,63 @@ impl Client {
         most: usize,
     ) -> Result<Page, StoreError> {
         self.need_versions()?;
-        Ok(self.page_as_of(prefix.as_ref(), after, most)?.0)
+        let span = Span { prefix: prefix.as_ref(), after, most };
+        let (Listing { items, .. }, is_last) = self.gather(span, |_| (), false)?;
+        Ok(Page { items, is_last })
     }
 
-    /// Also returns a version up to which the page reflects all changes.
-    pub(super) fn page_as_of(
-        &mut self,
-        prefix: &[u8],
-        after: Option<&[u8]>,
-        most: usize,
-    ) -> Result<(Page, u64), StoreError> {
-        let (keys, is_last) = self.pages(prefix, after, most, &mut |_| (), false)?;
-        let is_torn_list = after.is_none() && is_last && !keys.is_consistent;
-        let Listing { at, mut items } =
-            if is_torn_list { self.gather(prefix, |_| (), false)? } else { keys.listing() };
-        let is_last = is_last && items.len() <= most;
-        items.truncate(most);
-        Ok((Page { items, is_last }, at))
-    }
-
+    /// Lists keys as of one version, and tells whether they are the last.
     pub(super) fn gather(
         &mut self,
-        prefix: &[u8],
+        span: Span<'_>,
         mut progress: impl FnMut(usize),
         with_values: bool,
-    ) -> Result<Listing, StoreError> {
-        for _ in 0..MAX_ATTEMPTS {
-            let (mut keys, _) = self.pages(prefix, None, usize::MAX, &mut progress, with_values)?;
-            let mut is_remembered = keys.is_consistent || self.catch_up(prefix, &mut keys)?;
-            while is_remembered {
-                if !with_values || self.read_values(&mut keys)? {
-                    return Ok(keys.listing());
+    ) -> Result<(Listing, bool), StoreError> {
+        'attempts: for _ in 0..MAX_ATTEMPTS {
+            let mut keys = Keys::new(span.after);
+            loop {
+                // Deletions may have left too few, and a short page would look like the last.
+                let is_consistent = self.extend(span, &mut keys, &mut progress, with_values)?;
+                if is_consistent && (!with_values || self.read_values(&mut keys, span.most)?) {
+                    return Ok(keys.listing(span.most));
                 }
-                // A value changed before it was read.
-                is_remembered = self.catch_up(prefix, &mut keys)?;
+                if !self.catch_up(span.prefix, &mut keys)? {
+                    continue 'attempts;
+                }
             }
         }
         Err(StoreError::Restless)
     }
 
-    /// Fetches pages until they have at least `most` keys, and tells whether those are the last. Keys
-    /// may change between pages.
-    fn pages(
+    /// Fetches pages until there are enough keys, or no more. Returns whether they all show the
+    /// version of `keys`.
+    fn extend(
         &mut self,
-        prefix: &[u8],
-        after: Option<&[u8]>,
-        most: usize,
+        span: Span<'_>,
+        keys: &mut Keys,
         progress: &mut impl FnMut(usize),
         with_values: bool,
-    ) -> Result<(Keys, bool), StoreError> {
-        let (mut page, first) = self.fetch_page(prefix, after, most, with_values)?;
-        let mut keys =
-            Keys { items: BTreeMap::new(), next: cursor_after(first), is_consistent: true };
-        loop {
-            let after = page.items.last().map(|item| item.key.clone());
-            for item in page.items {
-                keys.items.insert(item.key, (item.version, item.value));
-            }
+    ) -> Result<bool, StoreError> {
+        let mut is_consistent = true;
+        while !keys.is_last && keys.items.len() < span.most {
+            let (page, at) =
+                self.fetch_page(span.prefix, keys.through.as_deref(), span.most, with_values)?;
+            is_consistent &= *keys.next.get_or_insert(cursor_after(at)) == cursor_after(at);
+            keys.add(page);
             progress(keys.items.len());
-            let missing = most.saturating_sub(keys.items.len());
-            if page.is_last || after.is_none() || missing == 0 {
-                return Ok((keys, page.is_last));
-            }
-            let at;
-            (page, at) = self.fetch_page(prefix, after.as_deref(), missing, with_values)?;
-            keys.is_consistent &= at == first;
         }
+        Ok(is_consistent)
     }
 
     /// Replays the changes since the first page. Returns false if they have left the history.
     fn catch_up(&mut self, prefix: &[u8], keys: &mut Keys) -> Result<bool, StoreError> {
         loop {
-            let from = without_waiting(keys.next);
+            let from = without_waiting(keys.next.unwrap_or_default());
             match many_changes(&mut self.session, &mut self.short_answers, prefix, true, from)? {
                 Fetched::Forgotten(_) => return Ok(false),
                 Fetched::Changes { next, has_more, events } => {
                     events.into_iter().for_each(|event| keys.change(event));
-                    keys.next = next;
+                    keys.next = Some(next);
                     if !has_more {
                         return Ok(true);
                     }
@@ -174,9 +170,10 @@ impl Client {
         }
     }
 
-    /// Reads the long values. Returns false if one has changed meanwhile.
-    fn read_values(&mut self, keys: &mut Keys) -> Result<bool, StoreError> {
-        let long = keys.items.iter_mut().filter(|(_, (_, value))| value.whole().is_none());
+    /// Reads the long values of the first keys. Returns false if one has changed meanwhile.
+    fn read_values(&mut self, keys: &mut Keys, most: usize) -> Result<bool, StoreError> {
+        let long =
+            keys.items.iter_mut().take(most).filter(|(_, (_, value))| value.whole().is_none());
         for (key, (version, content)) in long {
             let found = value::read(
                 &mut self.session,
@@ -221,17 +218,34 @@ fn item(Listed { key, version, value }: Listed<'_>) -> Item {
 }
 
 /// A listing in progress.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Default, PartialEq)]
 struct Keys {
     items: BTreeMap<Vec<u8>, (u64, Content)>,
-    /// The first change that it does not include.
-    next: Cursor,
-    /// Whether all pages are as of the same version.
-    is_consistent: bool,
+    /// It covers the keys after `after`, up to `through`, or all further ones if `is_last`.
+    after: Option<Vec<u8>>,
+    through: Option<Vec<u8>>,
+    is_last: bool,
+    /// The first change that it may not include; `None` before the first page.
+    next: Option<Cursor>,
 }
 
 impl Keys {
+    fn new(after: Option<&[u8]>) -> Self {
+        let after = after.map(<[u8]>::to_vec);
+        Self { through: after.clone(), after, ..Self::default() }
+    }
+
+    fn add(&mut self, page: Page) {
+        self.is_last = page.is_last || page.items.is_empty();
+        self.through = page.items.last().map(|item| item.key.clone());
+        self.items.extend(page.items.into_iter().map(|it| (it.key, (it.version, it.value))));
+    }
+
     fn change(&mut self, event: Event) {
+        let key = Some(&event.key);
+        if key <= self.after.as_ref() || !self.is_last && key > self.through.as_ref() {
+            return;
+        }
         match event.what {
             EventKind::Set(value) => {
                 self.items.insert(event.key, (event.version, value));
@@ -242,11 +256,14 @@ impl Keys {
         }
     }
 
-    fn listing(self) -> Listing {
-        let items = self.items.into_iter();
+    /// The first `most` keys, and whether they are the last.
+    fn listing(self, most: usize) -> (Listing, bool) {
+        let is_last = self.is_last && self.items.len() <= most;
+        let items = self.items.into_iter().take(most);
         let items = items.map(|(key, (version, value))| Item { key, version, value }).collect();
         // The cursor points at the version after the state's.
-        Listing { at: self.next.version.saturating_sub(1), items }
+        let at = self.next.map_or(0, |next| next.version.saturating_sub(1));
+        (Listing { at, items }, is_last)
     }
 }
 

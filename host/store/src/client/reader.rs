@@ -6,7 +6,7 @@ use coracle::{Epoch, StateMachine as _};
 use coracle_machines::Refusal;
 use coracle_machines::store::{Answer, Cursor, MAX_SHOWN_BYTES, Query};
 
-use super::Client;
+use super::{Client, Span};
 use crate::answers::Unmet;
 use crate::direct::named;
 use crate::machine::{Key, Stored};
@@ -21,14 +21,11 @@ pub enum Reader<'a> {
     Session(&'a mut Client),
 }
 
-/// Keys in order, which may share their bytes with the store.
-#[derive(Debug)]
+/// Keys in order as of one version, which may share their bytes with the store.
 pub struct Entries {
-    /// The keys.
-    pub entries: Vec<Entry>,
-    /// Whether no keys follow them.
-    pub is_last: bool,
-    /// The first version that they may not reflect.
+    /// The keys. From a store, they keep its whole state in memory until they are dropped.
+    pub entries: Box<dyn Iterator<Item = Entry> + Send>,
+    /// The first version that they do not reflect.
     pub next: u64,
     /// The epoch of their versions.
     pub epoch: Epoch,
@@ -93,39 +90,29 @@ impl Reader<'_> {
         })
     }
 
-    /// Lists up to `most` keys with a prefix. If that is the whole list, it is a snapshot. Only a
-    /// store includes long values.
+    /// Lists keys as of one version. A store takes no time for that, and always includes long
+    /// values.
     ///
     /// # Errors
     /// If no node can answer, and [`StoreError::Restless`].
-    pub fn page(
-        &mut self,
-        prefix: &[u8],
-        after: Option<&[u8]>,
-        most: usize,
-    ) -> Result<Entries, StoreError> {
-        let (entries, is_last, at) = match self {
+    pub fn list(&mut self, span: Span<'_>, has_long_values: bool) -> Result<Entries, StoreError> {
+        let (entries, at): (Box<dyn Iterator<Item = Entry> + Send>, _) = match self {
             Self::Store(store, _) => {
-                let (stored, is_last) = store.page(prefix, after, most);
-                (stored.into_iter().map(Entry::from).collect(), is_last, store.version())
+                let keys = store.freeze_keys(span.prefix, span.after).take(span.most);
+                let entries = keys.map(|(key, version, value)| Entry {
+                    key,
+                    version,
+                    length: value.len(),
+                    value: Some(value),
+                });
+                (Box::new(entries), store.version())
             }
             Self::Session(client) => {
-                let (page, at) = client.page_as_of(prefix, after, most)?;
-                (page.items.into_iter().map(Entry::from).collect(), page.is_last, at)
+                let (listing, _) = client.gather(span, |_| (), has_long_values)?;
+                (Box::new(listing.items.into_iter().map(Entry::from)), listing.at)
             }
         };
-        Ok(Entries { entries, is_last, next: at + 1, epoch: self.epoch() })
-    }
-
-    /// Lists all keys with a prefix and their whole values, as of one version.
-    ///
-    /// # Errors
-    /// As for [`page`](Self::page).
-    pub fn list(&mut self, prefix: &[u8]) -> Result<Entries, StoreError> {
-        let Self::Session(client) = self else { return self.page(prefix, None, usize::MAX) };
-        let listing = client.gather(prefix, |_| (), true)?;
-        let entries = listing.items.into_iter().map(Entry::from).collect();
-        Ok(Entries { entries, is_last: true, next: listing.at + 1, epoch: self.epoch() })
+        Ok(Entries { entries, next: at + 1, epoch: self.epoch() })
     }
 
     /// Whether any key has this prefix.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::keys::{LOCKS, MARKER, Marker, line, name_of};
-use crate::client::Reader;
+use crate::client::{Reader, Span};
 use crate::{Change, Client, StoreError};
 
 /// The queue of one lock.
@@ -48,7 +48,7 @@ impl Reader<'_> {
     pub fn lines(&mut self, name: Option<&str>) -> Result<Vec<Line>, StoreError> {
         let prefix = name.map_or_else(|| Some(LOCKS.to_vec()), line);
         let Some(prefix) = prefix else { return Ok(Vec::new()) };
-        let places = self.list(&prefix)?.entries;
+        let places: Vec<_> = self.list(Span::all(&prefix), true)?.entries.collect();
         if places.is_empty() {
             return Ok(Vec::new());
         }

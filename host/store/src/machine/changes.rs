@@ -145,7 +145,7 @@ impl Store {
     }
 
     pub(super) const fn version_of(&self, record: &Record) -> u64 {
-        if record.version == 0 { self.origin } else { record.version }
+        record.version_from(self.origin)
     }
 
     fn end_lease(&mut self, lease: LeaseId, fate: &Fate) -> bool {

@@ -1,5 +1,6 @@
 //! Reads of the state, for the answers to queries and for programs that have the store at hand.
 
+use std::iter;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use coracle_machines::store::{Cursor, Life, MAX_SHOWN_BYTES};
 use super::{
     Store,
     history::{Change, Effort, Fate},
-    map::Bytes,
+    map::{Bytes, Map},
     records::{End, Record},
 };
 use crate::numbers::DISTANT;
@@ -89,6 +90,27 @@ impl Store {
         (page.collect(), listed.next().is_none())
     }
 
+    /// The present keys with a prefix from after `after`, with their versions and values. Later
+    /// changes do not affect them, so another thread can take its time.
+    pub(crate) fn freeze_keys(
+        &self,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+    ) -> impl Iterator<Item = (Bytes, u64, Bytes)> + Send + use<> {
+        self.assert_restored();
+        let (map, origin) = (self.records.map().clone(), self.origin);
+        let (prefix, mut after) = (prefix.to_vec(), after.map(Bytes::from));
+        let batches = iter::from_fn(move || {
+            let batch: Vec<_> = listed_in(&map, &prefix, after.as_deref())
+                .take(BATCH_KEYS)
+                .map(|(key, it)| (key.clone(), it.version_from(origin), it.value.clone()))
+                .collect();
+            after = Some(batch.last()?.0.clone());
+            Some(batch)
+        });
+        batches.flatten()
+    }
+
     /// Up to `most` changes to a key or prefix, from a cursor on.
     ///
     /// # Errors
@@ -159,18 +181,7 @@ impl Store {
         prefix: &'p [u8],
         after: Option<&[u8]>,
     ) -> impl Iterator<Item = (&'a Bytes, &'a Record)> + use<'a, 'p> {
-        let map = self.records.map();
-        let mut from = match after {
-            Some(after) if after >= prefix => Bound::Excluded(after),
-            _ => Bound::Included(prefix),
-        };
-        let mut empty = None;
-        if prefix.is_empty() && after.is_none_or(|after| after < AFTER_HIDDEN) {
-            // Skips all hidden keys at once. Only the empty key sorts before them.
-            empty = map.range(from).next().filter(|(key, _)| key.is_empty());
-            from = Bound::Included(AFTER_HIDDEN);
-        }
-        empty.into_iter().chain(map.range(from)).take_while(move |(key, _)| key.starts_with(prefix))
+        listed_in(self.records.map(), prefix, after)
     }
 
     /// Offers up to `most` matching changes and their numbers to `take`, until it declines one.
@@ -238,5 +249,25 @@ impl Store {
     }
 }
 
+fn listed_in<'a, 'p>(
+    map: &'a Map<Record>,
+    prefix: &'p [u8],
+    after: Option<&[u8]>,
+) -> impl Iterator<Item = (&'a Bytes, &'a Record)> + use<'a, 'p> {
+    let mut from = match after {
+        Some(after) if after >= prefix => Bound::Excluded(after),
+        _ => Bound::Included(prefix),
+    };
+    let mut empty = None;
+    if prefix.is_empty() && after.is_none_or(|after| after < AFTER_HIDDEN) {
+        // Skips all hidden keys at once. Only the empty key sorts before them.
+        empty = map.range(from).next().filter(|(key, _)| key.is_empty());
+        from = Bound::Included(AFTER_HIDDEN);
+    }
+    empty.into_iter().chain(map.range(from)).take_while(move |(key, _)| key.starts_with(prefix))
+}
+
+/// The keys that a frozen list takes for each search of the map.
+const BATCH_KEYS: usize = 64;
 /// The first non-empty key that does not start with a zero byte.
 const AFTER_HIDDEN: &[u8] = &[1];

@@ -62,6 +62,13 @@ pub(super) struct Terms {
     pub(super) began: Option<u64>,
 }
 
+impl Record {
+    /// Its version, in a store that reached level 2 at `origin`.
+    pub(super) const fn version_from(&self, origin: u64) -> u64 {
+        if self.version == 0 { origin } else { self.version }
+    }
+}
+
 impl Records {
     pub(super) const fn map(&self) -> &Map<Record> {
         &self.map

@@ -106,6 +106,43 @@ fn list_while_keys_change(cluster: &Cluster) {
 }
 
 #[test]
+fn a_page_of_several_answers_is_full_and_shows_one_state() {
+    let cluster = Cluster::start();
+    let mut writer = cluster.client();
+    let key = |number: u32| format!("{number:04}");
+    // An answer has room for about 3,000 of them.
+    for first in (0..4000).step_by(1000) {
+        let set = |change: Change, number| change.set(key(number), [0; 380]);
+        writer.change(&(first..first + 1000).fold(Change::new(), set)).unwrap();
+    }
+    let is_over = AtomicBool::new(false);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            for round in (0..).take_while(|_| !is_over.load(Ordering::SeqCst)) {
+                let both = Change::new().set(key(1), [1; 380]).set(key(3400), [1; 380]);
+                let flapping = key(2);
+                let change =
+                    if round % 2 == 0 { both.delete(flapping) } else { both.set(flapping, "") };
+                writer.change(&change).unwrap();
+            }
+        });
+        let _over = SetOnDrop(&is_over);
+        let (mut reader, mut versions) = (cluster.client(), BTreeSet::new());
+        let deadline = Instant::now() + Duration::from_secs(120);
+        while versions.len() < 8 {
+            assert!(Instant::now() < deadline, "hardly anything has changed: {versions:?}");
+            let page = reader.page("", Some(key(0).as_bytes()), 3500).unwrap();
+            assert_eq!((page.items.len(), page.is_last), (3500, false));
+            let last = page.items.iter().find(|item| item.key == key(3400).as_bytes()).unwrap();
+            if page.items[0].value.whole() != Some(&[0; 380]) {
+                assert_eq!(page.items[0].version, last.version);
+                versions.insert(last.version);
+            }
+        }
+    });
+}
+
+#[test]
 fn watchers_and_leases_outlive_a_leader() {
     let cluster = Cluster::start();
     let mut client = cluster.client();

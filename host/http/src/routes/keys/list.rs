@@ -1,19 +1,22 @@
-//! `/v1/kv`: lists or deletes the keys with a prefix. A long list is streamed, so only part of it
-//! is in memory.
+//! `/v1/kv`: lists or deletes the keys with a prefix. A list shows one state, and is rendered
+//! while it is sent.
 
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderName, HeaderValue, Uri, header};
 use axum::response::{IntoResponse, Response};
 use coracle::Epoch;
-use coracle_store::internal::{Entries, Entry, Transport as _, json, operations};
+use coracle_store::internal::{Entries, Entry, Span, Transport as _, json, operations};
 use coracle_store::{Change, StoreError, Version};
 use futures_util::StreamExt as _;
 use futures_util::stream::{iter, try_unfold};
+use tokio::task::yield_now;
+use tokio::time::timeout;
 
 use super::change::{commit, respond};
 use crate::budget::{BUFFER_BYTES, JSON_EXPANSION, Reservation};
@@ -21,25 +24,32 @@ use crate::clients::{Clients, RequestError};
 use crate::reply::Problem;
 use crate::routes::parameters::{Parameters, checked};
 
+/// The keys that a request asks for.
+#[derive(Clone)]
+struct Selection {
+    prefix: Vec<u8>,
+    after: Option<Vec<u8>>,
+    limit: usize,
+    with_values: bool,
+}
+
+/// Keys as of one version.
+struct Snapshot {
+    entries: VecDeque<Entry>,
+    /// The first version that they do not reflect.
+    next: u64,
+    epoch: Epoch,
+}
+
 /// The unsent part of a list.
 struct Rest {
     clients: Arc<Clients>,
-    prefix: Vec<u8>,
-    after: Option<Vec<u8>>,
-    /// The maximum number of further keys.
-    limit: usize,
     with_values: bool,
-    buffered: VecDeque<Entry>,
-    /// Counts the long values of the buffered keys.
-    reservation: Reservation,
-    /// Whether the first page is the whole list, which must then show one state.
-    is_snapshot: bool,
-    /// Whether no keys follow the buffered ones.
-    is_last: bool,
+    snapshot: Snapshot,
+    /// Count the keys of a long list, and the long values.
+    _reservations: [Reservation; 2],
     is_begun: bool,
     is_ended: bool,
-    /// The epoch of the first keys, which all later ones must share.
-    epoch: Option<Epoch>,
 }
 
 pub async fn list(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Response, Problem> {
@@ -52,23 +62,11 @@ pub async fn list(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Respo
     if limit == Some(0) {
         return Err(Problem::bad("the parameter limit must be at least 1"));
     }
-    let mut rest = Rest {
-        clients,
-        prefix,
-        after,
-        limit: limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX)),
-        with_values,
-        buffered: VecDeque::new(),
-        reservation: Reservation::default(),
-        is_snapshot: false,
-        is_last: false,
-        is_begun: false,
-        is_ended: false,
-        epoch: None,
-    };
-    let next = rest.fetch().await?;
+    let limit = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
+    let mut rest = Rest::new(clients, &Selection { prefix, after, limit, with_values }).await?;
+    let Snapshot { next, epoch, .. } = rest.snapshot;
     let first = rest.part().await?;
-    let tag = HeaderValue::try_from(Version { number: next, epoch: rest.epoch }.to_string());
+    let tag = HeaderValue::try_from(Version { number: next, epoch: Some(epoch) }.to_string());
     let body = if rest.is_ended {
         Body::from(first)
     } else {
@@ -110,99 +108,115 @@ pub fn deletable(prefix: Vec<u8>) -> Result<Vec<u8>, Problem> {
     checked(prefix)
 }
 
-impl Rest {
-    /// Buffers the next page, and returns the first version that it may not reflect.
-    async fn fetch(&mut self) -> Result<u64, RequestError> {
-        let most = self.limit.min(PAGE);
-        self.reservation = Reservation::default();
-        let (Entries { entries, is_last, next, epoch }, reservation) = self.page(most).await?;
-        if *self.epoch.get_or_insert(epoch) != epoch {
-            return Err(StoreError::FormedAnew.into());
-        }
-        self.is_snapshot = self.after.is_none() && is_last;
-        self.limit -= entries.len();
-        self.is_last = is_last || self.limit == 0;
-        self.after = entries.last().map(|entry| entry.key.to_vec()).or(self.after.take());
-        (self.buffered, self.reservation) = (entries.into(), reservation);
-        Ok(next)
-    }
-
-    /// Reads up to `most` keys, with their long values if there is memory to keep those.
-    async fn page(&self, most: usize) -> Result<(Entries, Reservation), RequestError> {
-        let mut link = self.clients.link().await?;
+impl Selection {
+    /// Reads up to `most` of its keys.
+    async fn read(
+        &self,
+        clients: &Clients,
+        most: usize,
+        has_long_values: bool,
+    ) -> Result<Snapshot, RequestError> {
+        let mut link = clients.link().await?;
         operations::need_versions(&mut link).await?;
-        let (prefix, after) = (self.prefix.clone(), self.after.clone());
-        let mut page =
-            link.fetch(move |reader| reader.page(&prefix, after.as_deref(), most)).await?;
-        let Some(reservation) = self.reserve_values(&page.entries) else {
-            page.entries.iter_mut().filter(|it| it.is_long()).for_each(|it| it.value = None);
-            return Ok((page, Reservation::default()));
-        };
-        let missing = page.entries.iter().filter(|it| it.value.is_none()).map(|it| it.length).sum();
-        if missing == 0 {
-            return Ok((page, reservation));
-        }
-        // A snapshot fails if a value is replaced before it is read, so it fetches them now.
-        if self.after.is_none() && page.is_last && (..=BUFFER_BYTES).contains(&missing) {
-            let prefix = self.prefix.clone();
-            let all = link.fetch(move |reader| reader.list(&prefix)).await?;
-            // Keys may have been added meanwhile.
-            if all.entries.len() <= most {
-                return Ok((all, reservation));
+        let Self { prefix, after, .. } = self.clone();
+        let read = link.fetch(move |reader| {
+            reader.list(Span { prefix: &prefix, after: after.as_deref(), most }, has_long_values)
+        });
+        let Entries { entries: frozen, next, epoch } = read.await?;
+        // Without a copy, a slow client would keep the whole store as it was.
+        let mut entries = VecDeque::new();
+        for entry in frozen {
+            entries.push_back(entry);
+            if entries.len().is_multiple_of(4 * SHORT_KEYS) {
+                yield_now().await;
             }
         }
-        Ok((page, Reservation::default()))
+        Ok(Snapshot { entries, next, epoch })
     }
+}
 
-    fn reserve_values(&self, entries: &[Entry]) -> Option<Reservation> {
-        let bytes = entries.iter().filter(|it| it.is_long()).map(|it| it.length).sum();
-        self.with_values.then(|| self.clients.listed.try_resize(Reservation::default(), bytes))?
+impl Snapshot {
+    fn bytes(&self, of: impl Fn(&Entry) -> usize) -> usize {
+        self.entries.iter().map(of).sum()
+    }
+}
+
+impl Rest {
+    async fn new(clients: Arc<Clients>, selection: &Selection) -> Result<Self, RequestError> {
+        let (mut most, mut for_keys) =
+            (selection.limit.min(SHORT_KEYS + 1), Reservation::default());
+        let mut snapshot = selection.read(&clients, most, false).await?;
+        if snapshot.entries.len() > SHORT_KEYS {
+            drop(snapshot);
+            // Its size is not known yet.
+            let turn = timeout(QUEUE_LIMIT, clients.long_lists.reserve(usize::MAX)).await;
+            (most, for_keys) = (selection.limit, turn.map_err(|_| RequestError::Busy)?);
+            snapshot = selection.read(&clients, most, false).await?;
+            let short = |it: &Entry| if it.is_long() { 0 } else { it.length };
+            for_keys.shrink_to(snapshot.bytes(|it| ENTRY_OVERHEAD + it.key.len() + short(it)));
+        }
+        let long = snapshot.bytes(|it| if it.is_long() { it.length } else { 0 });
+        let missing = snapshot.bytes(|it| if it.value.is_none() { it.length } else { 0 });
+        let reserve = || clients.listed.try_resize(Reservation::default(), long);
+        let for_values = (selection.with_values && missing <= BUFFER_BYTES).then(reserve).flatten();
+        if for_values.is_none() {
+            snapshot.entries.iter_mut().filter(|it| it.is_long()).for_each(|it| it.value = None);
+        } else if missing > 0 {
+            // The list fails if a value is gone before it is read, so it fetches them now.
+            let whole = selection.read(&clients, most, true).await?;
+            // A short list may have grown beyond the keys that were asked for.
+            if whole.entries.len() < most || most == selection.limit {
+                snapshot = whole;
+            }
+        }
+        Ok(Self {
+            clients,
+            with_values: selection.with_values,
+            snapshot,
+            _reservations: [for_keys, for_values.unwrap_or_default()],
+            is_begun: false,
+            is_ended: false,
+        })
     }
 
     /// Renders the next part of the body.
     async fn part(&mut self) -> Result<Bytes, RequestError> {
         let (mut text, mut reservation) = (Vec::new(), Reservation::default());
         while text.len() < PART {
-            let Some(mut entry) = self.buffered.pop_front() else {
-                if self.is_last {
-                    text.extend(if self.is_begun { &b"\n]\n"[..] } else { b"[]\n" });
-                    self.is_ended = true;
-                    break;
-                }
-                self.fetch().await?;
-                continue;
+            let Some(mut entry) = self.snapshot.entries.pop_front() else {
+                text.extend(if self.is_begun { &b"\n]\n"[..] } else { b"[]\n" });
+                self.is_ended = true;
+                break;
             };
             if self.with_values && entry.is_long() {
                 // The text so far is short. Waiting with its reservation could deadlock.
                 drop(reservation);
                 reservation = self.clients.streams.reserve(JSON_EXPANSION * entry.length).await;
                 if entry.value.is_none() {
-                    let Some(whole) = self.complete(entry).await? else { continue };
-                    entry = whole;
+                    entry = self.complete(entry).await?;
                 }
             }
             text.extend(if self.is_begun { b",\n" } else { b"[\n" });
-            let object = json::tagged(json::item(&entry.to_item(), self.with_values), self.epoch);
+            let object = json::tagged(
+                json::item(&entry.to_item(), self.with_values),
+                Some(self.snapshot.epoch),
+            );
             text.extend(object.to_string().into_bytes());
             self.is_begun = true;
         }
         Ok(reservation.attach(text))
     }
 
-    /// Fetches a key's long value. Returns `None` if the key was deleted meanwhile.
-    async fn complete(&self, entry: Entry) -> Result<Option<Entry>, RequestError> {
-        let (is_snapshot, epoch) = (self.is_snapshot, self.epoch);
+    /// Fetches the long value that a key had in the snapshot.
+    async fn complete(&self, entry: Entry) -> Result<Entry, RequestError> {
+        let epoch = self.snapshot.epoch;
         let mut link = self.clients.link().await?;
         let read = link.fetch(move |reader| {
-            let stored = match reader.get(&entry.key, entry.version)? {
-                Some(stored) => Some(stored),
-                // A later value would show part of a transaction.
-                None if is_snapshot => return Err(StoreError::Restless),
-                None => reader.get(&entry.key, 0)?,
-            };
-            if Some(reader.epoch()) == epoch { Ok(stored) } else { Err(StoreError::FormedAnew) }
+            // A later value would show part of a transaction.
+            let stored = reader.get(&entry.key, entry.version)?.ok_or(StoreError::Restless)?;
+            if reader.epoch() == epoch { Ok(stored) } else { Err(StoreError::FormedAnew) }
         });
-        Ok(read.await?.map(Entry::from))
+        Ok(read.await?.into())
     }
 }
 
@@ -210,7 +224,10 @@ impl Rest {
 const NEXT: HeaderName = HeaderName::from_static("coracle-next");
 /// That version with its epoch.
 const NEXT_TAG: HeaderName = HeaderName::from_static("coracle-next-tag");
-/// The number of keys fetched at a time.
-const PAGE: usize = 1000;
+/// A list of up to this many keys never waits for memory to keep them.
+const SHORT_KEYS: usize = 1000;
+const QUEUE_LIMIT: Duration = Duration::from_secs(10);
+/// An entry, and the headers of its two allocations.
+const ENTRY_OVERHEAD: usize = size_of::<Entry>() + 32;
 /// The target size of one part of the body.
 const PART: usize = 32 << 10;

@@ -14,7 +14,7 @@ fn whole(value: &str) -> Content {
 fn what_has_changed_since_the_first_page_makes_a_list_consistent() {
     let page = [("a", 3, "old"), ("b", 4, "gone since"), ("d", 12, "seen in a later page")];
     let items = page.map(|(key, version, value)| (key.into(), (version, whole(value))));
-    let mut keys = Keys { items: items.into(), next: cursor_after(10), is_consistent: false };
+    let mut keys = Keys { items: items.into(), is_last: true, ..Keys::default() };
     for event in [
         event(11, "a", EventKind::Set(whole("new"))),
         event(11, "d", EventKind::Set(whole("first"))),
@@ -25,8 +25,8 @@ fn what_has_changed_since_the_first_page_makes_a_list_consistent() {
     ] {
         keys.change(event);
     }
-    keys.next = cursor_after(15);
-    let listing = keys.listing();
+    keys.next = Some(cursor_after(15));
+    let (listing, _) = keys.listing(usize::MAX);
     assert_eq!(listing.at, 15);
     assert_eq!(listing.next(), cursor_after(15));
     let items = listing.items.iter();
@@ -39,4 +39,17 @@ fn what_has_changed_since_the_first_page_makes_a_list_consistent() {
             (&b"d"[..], 12, &whole("seen in a later page")),
         ]
     );
+}
+
+#[test]
+fn a_page_takes_only_the_changes_of_the_keys_that_it_covers() {
+    let mut keys = Keys::new(Some(b"b"));
+    let item = Item { key: b"d".to_vec(), version: 3, value: whole("old") };
+    keys.add(Page { items: vec![item], is_last: false });
+    for key in ["a", "b", "c", "d", "e"] {
+        keys.change(event(11, key, EventKind::Set(whole("new"))));
+    }
+    let (listing, is_last) = keys.listing(5);
+    let found: Vec<_> = listing.items.iter().map(|item| (&item.key[..], item.version)).collect();
+    assert_eq!((found, is_last), (vec![(&b"c"[..], 11), (b"d", 11)], false));
 }
