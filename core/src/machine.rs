@@ -42,6 +42,10 @@ pub trait StateMachine {
     where
         Self: 'a;
 
+    /// Whether its commands are those of coracle's store. The store's clients refuse any other
+    /// server, which would take their bytes for commands of its own.
+    const IS_STORE: bool = false;
+
     /// Applies a command. This must not fail: an invalid command changes nothing and reports that
     /// in its response, identically on every node.
     fn apply(&mut self, command: Self::Command<'_>) -> Self::Response;

@@ -228,6 +228,8 @@ where
     where
         Self: 'a;
 
+    const IS_STORE: bool = true;
+
     fn apply(&mut self, command: Command<'_>) -> Response {
         match command {
             Command::Add(operand) => self.function.add(operand).into(),

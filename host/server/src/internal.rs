@@ -134,6 +134,7 @@ forward! {
         fn random(self: &mut Self) -> u64;
         fn read_index(self: &Self) -> Index;
         fn refused_length(self: &Self) -> Option<usize>;
+        fn require_store(self: &mut Self);
         fn scale_limits(self: &mut Self, factor: u32);
         fn sleep(self: &mut Self, duration: Duration);
         fn status_of_any_server(self: &mut Self) -> Result<Status, Failure>;

@@ -38,6 +38,7 @@ use crate::text::token;
 use crate::transfer::LongClient;
 use following::Following;
 use link::{Link, PACE};
+use names::StoreCheck;
 use survey::Surveys;
 use udp::Udp;
 
@@ -93,6 +94,7 @@ pub struct Session {
     bound_to: Option<Epoch>,
     /// Whether the servers are known to run the state machine that this session is for.
     is_name_checked: bool,
+    store: StoreCheck,
 }
 
 type Progress = Box<dyn FnMut(usize, usize) + Send + Sync + UnwindSafe + RefUnwindSafe>;
@@ -151,6 +153,7 @@ impl Session {
             epoch: None,
             bound_to: None,
             is_name_checked: false,
+            store: StoreCheck::default(),
         })
     }
 
@@ -183,7 +186,7 @@ impl Session {
         let mut new = Self::with_transport(servers, self.link.keys(), self.link.transport.open()?)?;
         new.link.name.clone_from(&self.link.name);
         self.pass_members_to(&mut new.following);
-        Ok(Self { limits, refusal_limit, inherited, query_epoch, ..new })
+        Ok(Self { limits, refusal_limit, inherited, query_epoch, store: self.store, ..new })
     }
 
     /// Reads the transport's [clock](Transport::now).
@@ -231,6 +234,7 @@ impl Session {
         command: impl AsRef<[u8]>,
     ) -> Result<(EntryId, R), Failure> {
         self.inherited = None;
+        self.check_store(self.limits.write)?;
         self.client.command(command.as_ref()).map_err(not_started)?;
         let answer = self.finish(self.limits.write, |outcome| match outcome {
             Outcome::Refused { fate, .. } if is_not_understood(&outcome) => Ok(Err(fate)),
@@ -249,6 +253,7 @@ impl Session {
         command: impl AsRef<[u8]>,
     ) -> Result<Option<(EntryId, R)>, Failure> {
         self.inherited = None;
+        self.check_store(self.limits.write)?;
         self.client.command(command.as_ref()).map_err(not_started)?;
         self.finish(self.limits.write, |outcome| {
             if is_not_understood(&outcome) { Ok(None) } else { applied(outcome).map(Some) }

@@ -87,9 +87,11 @@ pub struct Client {
 }
 
 impl Client {
-    /// Creates a client that uses this session.
+    /// Creates a client that uses this session. Its operations fail on servers that run another
+    /// state machine than the store.
     #[must_use]
-    pub fn new(session: Session) -> Self {
+    pub fn new(mut session: Session) -> Self {
+        session.require_store();
         Self {
             session,
             versioned: None,

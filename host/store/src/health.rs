@@ -11,7 +11,7 @@ use coracle::{Condition, NodeId, RoleName, Status};
 use coracle_server::address::server;
 use coracle_server::internal::address::place;
 use coracle_server::internal::{Diagnosis, Refusals, SessionInternals, Urgency};
-use coracle_server::{Failure, Session, Versions};
+use coracle_server::{Failure, Reason, Session, Versions};
 use serde::Serialize;
 
 use crate::client::{Resources, another, resources};
@@ -162,8 +162,9 @@ pub fn check(client: &mut Client, limit: Duration) -> Health {
         let client = other.as_mut().unwrap_or(client);
         if let Err(error) = health.read_store(client) {
             let has_timed_out = client.session().cause().is_some();
-            // A cluster that runs a named state machine has no store.
-            if has_timed_out || client.session().check_name().is_ok() {
+            let is_no_store =
+                matches!(&error, StoreError::Failure(it) if it.reason() == Reason::OtherService);
+            if !is_no_store {
                 health.problems.push(judge::read_problem(&error, has_timed_out));
             }
         }

@@ -226,6 +226,8 @@ impl StateMachine for Store {
     type Query = Query<Key>;
     type Answer<'a> = Answer<'a>;
 
+    const IS_STORE: bool = true;
+
     fn apply(&mut self, command: Command<'_>) -> Response {
         self.assert_restored();
         let result = match command {

@@ -28,6 +28,7 @@ mod http;
 mod kit;
 mod leaving;
 mod logs;
+mod machines;
 mod members;
 mod node;
 mod pages;

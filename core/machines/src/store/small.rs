@@ -227,6 +227,8 @@ where
     where
         Self: 'a;
 
+    const IS_STORE: bool = true;
+
     fn apply(&mut self, command: Command<'_>) -> Response {
         let done = if self.has_stopped() { Err(ApplyError::NoRoom) } else { self.execute(command) };
         match done {

@@ -9,7 +9,7 @@ use super::hash::mix;
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Probe<'a> {
-    /// Asks for the state machine's name, an `Option<String>`.
+    /// Asks for the state machine's name, an `Option<String>`, or for its [`Identity`].
     Name,
     /// Asks for the digest of the state at an index, a [`Progress`]. The leader adds its own once it has it.
     Digest { epoch: Epoch, index: Index, leader: Option<Digest> },
@@ -82,6 +82,13 @@ pub enum Compacted {
     Saving,
     /// Why it takes no snapshot now.
     Held(String),
+}
+
+/// The whole answer to [`Probe::Name`]. It does not decode if the `bool` is missing.
+#[derive(Serialize, Deserialize)]
+pub struct Identity {
+    pub name: Option<String>,
+    pub is_store: bool,
 }
 
 /// The outcome of a probe.

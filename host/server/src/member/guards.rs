@@ -159,7 +159,10 @@ impl<M: ThreadMachine> Member<M> {
     fn answer(&mut self, probe: Probe<'_>) -> Vec<u8> {
         let Self { guards, node, environment, .. } = self;
         match probe {
-            Probe::Name => probe::append(Vec::new(), &self.settings.name().map(Name::as_str)),
+            Probe::Name => {
+                let name = self.settings.name().map(|name| name.as_str().to_owned());
+                probe::append(Vec::new(), &probe::Identity { name, is_store: M::IS_STORE })
+            }
             Probe::Ancestors => probe::append(Vec::new(), &self.settings.ancestors),
             Probe::Format => probe::append(Vec::new(), &probe::FORMAT),
             Probe::Compact { member, index } => {

@@ -2,13 +2,23 @@
 
 use std::time::Duration;
 
-use coracle::{Fate, Refusal};
+use coracle::{Epoch, Fate, Outcome, Refusal};
 
 use super::Session;
-use crate::failure::{Failure, Reason, by_fate, by_refusal, refused};
+use crate::failure::{Failure, Reason, by_fate, by_refusal, not_started, refused};
 use crate::guards::name::{Called, Name};
-use crate::guards::probe::Probe;
+use crate::guards::probe::{Identity, Probe};
 use crate::report::warnings::old_member;
+
+/// Whether a session's servers must run the store, and what is known about that.
+#[derive(Clone, Copy, Default)]
+pub(super) struct StoreCheck {
+    is_required: bool,
+    /// The epoch in which it has passed.
+    found_in: Option<Epoch>,
+    /// The operation under way is its probe, which even a blank node answers.
+    pub is_asking: bool,
+}
 
 impl Session {
     /// Addresses commands and queries to the state machine with this [name](crate::Server::name).
@@ -36,6 +46,39 @@ impl Session {
                 .because(format_args!("the cluster runs {theirs}, and this client is for {ours}"))
         };
         self.is_name_checked.then_some(()).ok_or_else(|| Failure::Refused(why()))
+    }
+
+    /// Makes commands and queries fail if the servers say that they do not run the store.
+    pub(crate) const fn require_store(&mut self) {
+        self.store.is_required = true;
+    }
+
+    /// Asks a server whether it runs the store, if that is required and not known for this epoch.
+    /// A board cannot tell, and passes.
+    pub(super) fn check_store(&mut self, limit: Duration) -> Result<(), Failure> {
+        let is_current = |epoch| [Epoch(0), epoch].contains(&self.heard_in);
+        if !self.store.is_required || self.store.found_in.is_some_and(is_current) {
+            return Ok(());
+        }
+        self.client.query(&Probe::Name.encode()).map_err(not_started)?;
+        self.store.is_asking = true;
+        let answer = self.finish(limit, |outcome| match outcome {
+            Outcome::Answered { answer, .. } => Ok(postcard::from_bytes::<Identity>(answer).ok()),
+            // The operation itself finds out what else is wrong.
+            _ => Ok(None),
+        });
+        self.store.is_asking = false;
+        if let Some(Identity { name, is_store: false }) = answer.map_err(Failure::without_effect)? {
+            let theirs = name.map_or_else(
+                || "a state machine of its own".to_owned(),
+                |name| Called(Some(&name)).to_string(),
+            );
+            return Err(Failure::Refused(Reason::OtherService.because(format_args!(
+                "the cluster runs {theirs}, and this client is for coracle's store"
+            ))));
+        }
+        self.store.found_in = Some(self.heard_in);
+        Ok(())
     }
 
     /// Handles a request that a node has refused as malformed. Returns a failure if it was meant for

@@ -142,11 +142,11 @@ impl Session {
                     (self.answered_by, self.heard_in) = (Some(from), epoch);
                     let index = match outcome {
                         Outcome::Applied { entry, .. } => entry.index,
-                        Outcome::Answered { index, .. } => index,
+                        Outcome::Answered { index, .. } if !self.store.is_asking => index,
                         Outcome::Refused {
                             refusal: refusal @ message::Refusal::Malformed,
                             fate,
-                        } => {
+                        } if !self.store.is_asking => {
                             self.check_refusal(fate)?;
                             take(Outcome::Refused { refusal, fate });
                             return Ok(());

@@ -39,6 +39,7 @@ impl Session {
     ) -> Result<Option<T>, Failure> {
         let bytes = crate::encoding::encode(query)
             .map_err(|error| Failure::refused(format!("the query cannot be sent: {error}")))?;
+        self.check_store(self.limits.read)?;
         self.turn_to_reader();
         let answer = self.read(&bytes, take);
         self.turn_to_reader();

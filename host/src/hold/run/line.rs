@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use std::{mem, thread};
 
+use coracle_server::Reason;
 use coracle_store::lock::{DEFAULT_HOLD, Held, LockOptions, LockStatus, Place, now};
 use coracle_store::{Client, StoreError};
 use signal_hook::consts::SIGHUP;
@@ -106,7 +107,7 @@ impl Hold<'_> {
             client.session().limit(SILENCE);
             let place = match client.stand_in_line(self.name, &wish) {
                 Ok(place) => Ok(place),
-                Err(StoreError::Failure(failure)) => {
+                Err(StoreError::Failure(failure)) if failure.reason() != Reason::OtherService => {
                     let failure = failure.why();
                     if !mem::replace(&mut is_told, true) {
                         self.say(&format!("{failure}; still trying"));

@@ -12,7 +12,7 @@ use log::warn;
 
 use crate::datagram::seal::FastChecksum;
 use crate::guards::name::{Called, Name};
-use crate::guards::probe::Probe;
+use crate::guards::probe::{Identity, Probe, Probed};
 use crate::inquiry::{BRIEFLY, Inquiries, Task};
 use crate::limits::MAX_NODES;
 use crate::platform::HostNode;
@@ -134,8 +134,15 @@ pub async fn check_cluster(
     inquiries: &Inquiries,
     servers: &[SocketAddr],
     ours: Option<&Name>,
+    is_store: bool,
 ) -> Result<(), String> {
     let ours = ours.map(Name::as_str);
+    if let Probed::Answer(theirs) = inquiries.probe::<Identity>(servers, Probe::Name, BRIEFLY).await
+        && theirs.name.as_deref() == ours
+    {
+        let why = "only one of that cluster and this node runs coracle's store; nothing happened";
+        return (theirs.is_store == is_store).ok_or_else(|| why.to_owned());
+    }
     match inquiries.probe(servers, Probe::Name, BRIEFLY).await.name() {
         Some(theirs) if theirs.as_deref() != ours => Err(format!(
             "that cluster runs {}, and this node {}; nothing happened",

@@ -95,6 +95,7 @@ impl Joining {
                     listen,
                     raft.is_witness(),
                     settings.name().cloned(),
+                    M::IS_STORE,
                 ));
                 (self.names, self.is_voter) = (members.clone(), *is_voter);
             }
@@ -282,13 +283,14 @@ async fn take_survey(
     listen: SocketAddr,
     is_witness: bool,
     name: Option<Name>,
+    is_store: bool,
 ) -> io::Result<Survey> {
     let servers = resolve_servers(&inquiries, &names, listen).await;
     let servers = servers
         .map_err(|error| io::Error::new(error.kind(), format!("the members to join: {error}")))?;
     let list = inquiries.members(&servers, ATTEMPT).await.map(|it| it.list);
     if list.is_ok() && !is_witness {
-        let checked = check_cluster(&inquiries, &servers, name.as_ref()).await;
+        let checked = check_cluster(&inquiries, &servers, name.as_ref(), is_store).await;
         checked.map_err(|why| io::Error::other(format!("cannot join {names}: {why}")))?;
     }
     Ok(Survey { servers, list })
