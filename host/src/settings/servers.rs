@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::Args;
-use coracle::Server;
+use coracle::{Condition, Server, Status};
 use coracle_server::Session;
 use coracle_server::address::any_address;
 use coracle_server::internal::SessionInternals;
@@ -28,7 +28,8 @@ impl ServersArguments {
     /// Resolves the servers. If they are those of the configuration file, its key is loaded.
     ///
     /// # Errors
-    /// If an entry is empty, malformed, unresolvable or repeated, or that file is invalid.
+    /// If an entry is empty, malformed, unresolvable or repeated, if that file is invalid, or if the
+    /// local ports belong to several clusters.
     pub fn look_up(&self) -> io::Result<Vec<Server<SocketAddr>>> {
         match &self.servers {
             Some(names) => look_up_given(names, |names| look_up_servers("--servers", names)),
@@ -53,12 +54,37 @@ pub fn look_up_default(
     match env::var(VARIABLE) {
         Ok(names) => look_up_given(&names, |names| look_up_servers(VARIABLE, names)),
         Err(env::VarError::NotPresent) => {
-            let Some(file) = config_file::current()? else { return Ok(local_servers(PORTS)) };
+            let Some(file) = config_file::current()? else { return local_cluster() };
             file.adopt()?;
             look_up_servers(&file.path.display().to_string(), &file.list_from_here(&choose(file)))
         }
         Err(error) => Err(Error::other(format!("{VARIABLE}: {error}"))),
     }
+}
+
+/// The local ports, unless more than one cluster answers there.
+fn local_cluster() -> io::Result<Vec<Server<SocketAddr>>> {
+    let servers = local_servers(PORTS);
+    let addresses = servers.iter().map(|server| server.address);
+    let mut statuses = key::session(&servers)?.statuses_at(addresses, LOCAL_LIMIT);
+    // The others can serve nobody.
+    statuses.retain(|(_, it)| matches!(it.condition, Condition::Ready | Condition::CatchingUp));
+    statuses.sort_by_key(|(address, status)| (status.epoch.0, *address));
+    let option = |nodes: &[(SocketAddr, Status)]| {
+        let addresses: Vec<_> = nodes.iter().map(|(address, _)| address.to_string()).collect();
+        format!("--servers {}", addresses.join(","))
+    };
+    let mut options: Vec<_> =
+        statuses.chunk_by(|a, b| a.1.epoch == b.1.epoch).map(option).collect();
+    if options.len() <= 1 {
+        return Ok(servers);
+    }
+    options.sort();
+    Err(Error::other(format!(
+        "{} clusters run on this machine: choose one with {}, or set {VARIABLE}",
+        options.len(),
+        options.join(" or ")
+    )))
 }
 
 /// Resolves a list in which machines may be given by name. The configuration file's key is used
@@ -124,6 +150,8 @@ fn plain(names: &str) -> String {
 const USUAL_LIMIT: Duration = Duration::from_secs(5);
 /// How long all ports may stay closed. A node that is just starting listens by then.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(1);
+/// How long a local port that is not known to be closed may take to answer.
+const LOCAL_LIMIT: Duration = Duration::from_millis(250);
 const VARIABLE: &str = "CORACLE_SERVERS";
 const PORTS: std::ops::RangeInclusive<u16> = 50051..=50055;
 

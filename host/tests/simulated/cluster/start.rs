@@ -59,3 +59,23 @@ fn three_nodes_have_a_leader_within_a_second_of_the_start_of_the_last() {
     let elapsed = start.elapsed();
     assert!(elapsed < Duration::from_secs(1), "{elapsed:?}");
 }
+
+#[test]
+fn a_client_without_servers_does_not_choose_between_two_local_clusters() {
+    let start = || {
+        let mut cluster = Process::start(&["cluster"]);
+        while !cluster.line().starts_with("ready: ") {}
+        cluster
+    };
+    let mut first = start();
+    assert_eq!(run(&["client", "add", "1"]).code, Some(0));
+    let _second = start();
+    let why = "2 clusters run on this machine: choose one with \
+               --servers 127.0.0.1:50051,127.0.0.1:50052,127.0.0.1:50053 or \
+               --servers 127.0.0.1:50054,127.0.0.1:50055";
+    for words in [&["client", "add", "1"][..], &["status"], &["member", "remove", "3"]] {
+        let ended = run(words);
+        assert!(ended.code == Some(1) && ended.errors.contains(why), "{ended:?}");
+    }
+    answer(&mut first, "get", "1");
+}
