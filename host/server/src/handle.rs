@@ -7,7 +7,7 @@ mod submitted;
 pub mod view;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::Sender;
+use std::sync::mpsc::{self, Sender, TryRecvError};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::thread::{self, ThreadId};
@@ -21,7 +21,7 @@ use crate::failure::{Failure, Why};
 use crate::guards::fault::caught;
 use crate::platform::{HostNode, ThreadMachine};
 use pending::{OWN_THREAD, Pending, Promise};
-use request::{Contact, Request};
+use request::{Contact, Follower, Request};
 use submission::{Kind, Submission, Submitted};
 use view::View;
 
@@ -266,6 +266,31 @@ impl<M: ThreadMachine> Handle<M> {
     /// must not block. Meanwhile the leader tells this member of each commit at once.
     pub fn follow(&self, follower: impl FnMut(&HostNode<M>) -> bool + Send + 'static) {
         self.ask(Request::Follow(Box::new(follower)));
+    }
+
+    /// Like [`follow`](Self::follow), but the first call is a linearizable read without a time limit.
+    pub(crate) fn follow_after_read(
+        &self,
+        mut follower: impl FnMut(&HostNode<M>) -> bool + Send + 'static,
+    ) {
+        let (hand_over, handed) = mpsc::channel();
+        let mut running = None;
+        self.follow(move |node| {
+            if running.is_none() {
+                match handed.try_recv() {
+                    Ok(follower) => running = Some(follower),
+                    Err(why) => return why == TryRecvError::Empty,
+                }
+            }
+            running.as_mut().is_some_and(|follower: &mut Follower<M>| follower(node))
+        });
+        let read = move |node: Result<&HostNode<M>, Failure>| {
+            if node.is_ok_and(&mut follower) {
+                // The receiver is gone only if the member is.
+                let _handed = hand_over.send(Box::new(follower));
+            }
+        };
+        self.ask(Request::Read(Box::new(read), Some(Duration::MAX)));
     }
 
     /// Asks the member to end, for this reason, which it logs. A leader first hands leadership over,

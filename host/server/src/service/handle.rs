@@ -59,15 +59,16 @@ impl<S: Service> ServiceHandle<S> {
     /// Waits until a function returns `Some` for this member's state, and yields that. This has no
     /// time limit; drop the [`Pending`] to give up.
     ///
-    /// The function is called now and after each batch of commands, so it can miss a state that does
-    /// not last. It sees what [`read_local`](Self::read_local) would, and must be as quick.
+    /// The function is first called as that of [`read`](Self::read) is, so it never sees a state
+    /// that is older than this call. It then runs after each batch of commands, and can miss a state
+    /// that does not last.
     pub fn wait_until<T: Send + 'static>(
         &self,
         mut pick: impl FnMut(&S) -> Option<T> + Send + 'static,
     ) -> Pending<T> {
         let (promise, pending) = self.handle.pending(Failure::Refused);
         let mut open = Some(promise);
-        self.handle.follow(move |node| {
+        self.handle.follow_after_read(move |node| {
             let Some(promise) = open.take().filter(|it| !it.is_abandoned()) else { return false };
             match caught(|| pick(node.machine().state())).map_err(panicked).transpose() {
                 Some(outcome) => promise.keep(outcome),

@@ -24,6 +24,25 @@ fn a_wait_ends_when_the_state_satisfies_it_or_the_member_ends() {
 }
 
 #[test]
+fn a_wait_on_a_restarted_member_sees_no_state_from_before_the_call() {
+    let site = Site::new::<3>();
+    let [one, two, three] = site.start::<Jobs, 3>();
+    one.command(push(1)).wait().unwrap();
+    one.compact().wait().unwrap();
+    three.stop().unwrap();
+    one.command(push(2)).wait().unwrap();
+    [one, two].into_iter().for_each(|node| _ = node.stop().unwrap());
+
+    let three = site.member::<Jobs>(3).patience(Duration::from_millis(100)).start().unwrap();
+    let length = three.wait_until(|jobs| Some(jobs.queue.len()).filter(|length| *length > 0));
+    // The wait outlasts the time limit of other operations.
+    assert_eq!(three.read(|_| ()).wait().unwrap_err().reason(), Reason::Timeout);
+    assert_eq!(three.read_local(|jobs| jobs.queue.len()).wait(), Ok(1));
+    let _others = [1, 2].map(|id| site.member::<Jobs>(id).start().unwrap());
+    assert_eq!(length.wait(), Ok(2));
+}
+
+#[test]
 fn a_local_read_needs_no_majority() {
     let site = Site::new::<2>();
     let one = site.member::<Jobs>(1).patience(Duration::from_millis(100)).start().unwrap();
