@@ -308,8 +308,9 @@ pub enum Action {
     /// FILE is the output, and may exist only if it is empty or a backup. To import a snapshot of
     /// etcd, serve it from a temporary etcd; given a snapshot as FILE, the command explains how.
     ///
-    /// If anything exceeds the limits of coracle, it is named, and no file is written. To find that
-    /// out in advance, run the command while the clients still work.
+    /// No file is written if a key without a lease changes during the copy, or if anything exceeds
+    /// the limits of coracle. To find the latter out in advance, run the command while the clients
+    /// still work.
     ///
     /// Exit status: 0 saved; 1 not saved; 4 saved, but the answer could not be written.
     #[cfg(feature = "etcd")]

@@ -140,24 +140,37 @@ def test_leases_run_out_and_can_be_revoked_but_not_renewed(cluster, etcd):
     assert new.get("long") is None
 
 
-def test_changes_during_the_copy_are_left_out_with_a_warning(cluster, etcd):
+def test_changes_of_leased_keys_during_the_copy_are_left_out(cluster, etcd):
     old = etcd.start()
     fill(etcd)
     hold(old, "z/leased")
     before = dump(old)
 
     def change():
-        old.put("k/0998", "changed")
-        old.put("k/added")
-        old.call("kv/deleterange", key=encode("k/0999"))
+        old.call("kv/put", key=encode("z/added"), lease=LEASE)
         old.call("lease/revoke", ID=LEASE)
 
     with relay(etcd, change) as endpoint:
         output = etcd.copy(endpoints=endpoint)
-    assert f"went on from revision {revision(before)} to {revision(before) + 4} " in output
+    assert f"went on from revision {revision(before)} to {revision(before) + 2} " in output
     new = restore(cluster, etcd)
     until(lambda: new.get("z/leased") is None)
     assert dump(new)["kvs"] == before["kvs"][:-1]
+
+
+def test_any_other_change_during_the_copy_saves_nothing(etcd):
+    old = etcd.start()
+    fill(etcd)
+    hold(old, "z/leased")
+    for key, change in (
+        ("the key k/0998", lambda: old.put("k/0998", "changed")),
+        ("the key k/added", lambda: old.put("k/added")),
+        ("a key", lambda: old.call("kv/deleterange", key=encode("k/0999"))),
+        ("a key", lambda: old.call("kv/put", key=encode("k/0997"), lease=LEASE)),
+    ):
+        with relay(etcd, change) as endpoint:
+            assert f"but {key} has changed in etcd" in etcd.copy(endpoints=endpoint, status=1)
+        assert not etcd.backup.exists()
 
 
 def test_a_compaction_or_a_crash_during_the_copy_saves_nothing(etcd):

@@ -61,7 +61,7 @@ pub struct Copied {
     pub leases: usize,
     /// Whether a value is too long to be written without `--etcd-large`.
     pub has_large_values: bool,
-    /// The revision of etcd at the end of the copy.
+    /// The revision of etcd at the end of the copy. Only keys with a lease have changed until then.
     pub latest: u64,
 }
 
@@ -72,6 +72,8 @@ pub enum CopyError {
     Unreadable(String),
     /// What the store cannot hold.
     Misfits(Vec<Misfit>),
+    /// A key without a lease has changed during the copy. A deleted one is not named.
+    Outdated(Option<Vec<u8>>),
 }
 
 impl Source {
@@ -79,7 +81,8 @@ impl Source {
     /// of all.
     ///
     /// # Errors
-    /// If etcd cannot be read, or its keys do not fit a store of this capacity.
+    /// If etcd cannot be read, its keys do not fit a store of this capacity, or one without a lease
+    /// changes meanwhile.
     pub fn copy(
         &self,
         capacity: Capacity,
@@ -87,41 +90,20 @@ impl Source {
     ) -> Result<Copied, CopyError> {
         let (mut client, header, total) = self.connect()?;
         let (mut import, mut has_large_values) = (Import::new(header.revision, capacity), false);
-        let mut request = RangeRequest {
-            revision: header.revision.cast_signed(),
-            limit: FIRST_PAGE_KEYS,
-            ..everything()
-        };
-        let mut pages = Pages::new();
-        while let Some((start, end)) = pages.next_range().filter(|_| import.used().keys < total) {
-            request.key = Bytes::copy_from_slice(start);
-            request.range_end = Bytes::copy_from_slice(end);
-            let page: RangeResponse = client.call(RANGE, &request)?;
-            if page.more {
-                request.limit = next_limit(request.limit, page.encoded_len());
+        let mut unleased = 0;
+        client.visit(header.revision, total, &mut progress, |client, found| {
+            has_large_values |= found.value.len() > MAX_VALUE_BYTES;
+            unleased += u64::from(found.lease == 0);
+            if import.add(foreign(found)) {
+                import.set_lifetime(found.lease, client.lifetime(found.lease)?);
             }
-            for found in &page.kvs {
-                if found.key < request.key {
-                    return Err(client.failure("it lists its keys out of order").into());
-                }
-                request.key = [&found.key[..], &[0]].concat().into();
-                has_large_values |= found.value.len() > MAX_VALUE_BYTES;
-                if import.add(foreign(found)) {
-                    import.set_lifetime(found.lease, client.lifetime(found.lease)?);
-                }
-            }
-            pages.advance(summary(&page).as_ref());
-            progress(import.used().keys, total);
-        }
+            Ok(())
+        })?;
         let (used, leases) = (import.used(), import.leases());
-        if used.keys != total {
-            let why = format!("it counted {total} keys, but sent {}", used.keys);
-            return Err(client.failure(&why).into());
-        }
-        let latest = client.count()?.0.revision;
         // A repeated import then replaces its file, as a repeated backup does.
         let epoch = Epoch(header.cluster_id.max(1));
         let backup = imported_backup(import, epoch).map_err(CopyError::Misfits)?;
+        let latest = client.check_unchanged(header.revision, unleased)?;
         Ok(Copied { backup, used, leases, has_large_values, latest })
     }
 
@@ -181,6 +163,62 @@ impl<'a> Client<'a> {
             Some(header) => Ok((header, count)),
             None => Err(self.failure(&format!("its revision is not from 1 to {MAX_REVISION}"))),
         }
+    }
+
+    /// Passes each of the `total` keys of a revision to `take`, in order.
+    fn visit(
+        &mut self,
+        revision: u64,
+        total: u64,
+        mut progress: impl FnMut(u64, u64),
+        mut take: impl FnMut(&mut Self, &KeyValue) -> Result<(), CopyError>,
+    ) -> Result<(), CopyError> {
+        let revision = revision.cast_signed();
+        let mut request = RangeRequest { revision, limit: FIRST_PAGE_KEYS, ..everything() };
+        let (mut pages, mut done) = (Pages::new(), 0);
+        while let Some((start, end)) = pages.next_range().filter(|_| done < total) {
+            request.key = Bytes::copy_from_slice(start);
+            request.range_end = Bytes::copy_from_slice(end);
+            let page: RangeResponse = self.call(RANGE, &request)?;
+            if page.more {
+                request.limit = next_limit(request.limit, page.encoded_len());
+            }
+            for found in &page.kvs {
+                if found.key < request.key {
+                    return Err(self.failure("it lists its keys out of order").into());
+                }
+                request.key = [&found.key[..], &[0]].concat().into();
+                take(self, found)?;
+                done += 1;
+            }
+            pages.advance(summary(&page).as_ref());
+            progress(done, total);
+        }
+        let miscounted = || self.failure(&format!("it counted {total} keys, but sent {done}"));
+        Ok((done == total).ok_or_else(miscounted)?)
+    }
+
+    /// Checks that the `unleased` keys without a lease are still those of the `copied` revision,
+    /// and returns the present one.
+    fn check_unchanged(&mut self, copied: u64, unleased: u64) -> Result<u64, CopyError> {
+        let (ResponseHeader { revision: latest, .. }, total) = self.count()?;
+        if latest == copied {
+            return Ok(latest);
+        }
+        let mut unchanged = 0;
+        self.visit(
+            latest,
+            total,
+            |_, _| (),
+            |_, found| {
+                if found.lease == 0 && found.mod_revision > copied {
+                    return Err(CopyError::Outdated(Some(found.key.to_vec())));
+                }
+                unchanged += u64::from(found.lease == 0);
+                Ok(())
+            },
+        )?;
+        if unchanged == unleased { Ok(latest) } else { Err(CopyError::Outdated(None)) }
     }
 
     /// A lease that has ended since the copied revision has no time left.

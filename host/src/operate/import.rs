@@ -21,6 +21,7 @@ use crate::settings::sizes::{STORE_BYTES, STORE_KEYS, parse_size, store_capacity
 use crate::settings::{config_file, memory};
 use crate::setup::invitation::Hidden;
 use crate::system::lines::first_line;
+use crate::text::commands::printable;
 use crate::text::print::{complain, failed};
 use crate::text::progress::Meter;
 
@@ -157,6 +158,14 @@ fn read_password(user: &str) -> io::Result<String> {
 fn explain(error: CopyError) -> String {
     let misfits = match error {
         CopyError::Unreadable(why) => return why,
+        CopyError::Outdated(key) => {
+            let key =
+                key.map_or_else(|| "a key".to_owned(), |it| format!("the key {}", printable(&it)));
+            return format!(
+                "everything fits, but {key} has changed in etcd during the copy. Stop the clients \
+                 of etcd, and repeat the command"
+            );
+        }
         CopyError::Misfits(misfits) => misfits,
     };
     let mut text = "etcd holds what does not fit:".to_owned();
@@ -185,9 +194,8 @@ fn describe(copied: &Copied, capacity: Capacity) {
     }
     if *latest > revision {
         complain(format_args!(
-            "warning: etcd went on from revision {revision} to {latest} during the copy, and the \
-             backup lacks those changes. Unless only leases have expired, stop its clients and \
-             repeat the command"
+            "etcd went on from revision {revision} to {latest} during the copy, but only keys with \
+             a lease have changed"
         ));
     }
 }
