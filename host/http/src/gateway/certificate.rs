@@ -166,7 +166,8 @@ struct Identity {
 /// Reads the certificate, its key and the authorities, if the settings name any.
 ///
 /// # Errors
-/// If a file cannot be read, the key does not match the certificate, or there are only authorities.
+/// If a file cannot be read, the key is not private or does not match the certificate, or there are
+/// only authorities.
 pub fn open(settings: &Settings, alpn: &[&str]) -> io::Result<Option<Encryption>> {
     let Some(certificate) = &settings.certificate else {
         let lack = Error::new(ErrorKind::InvalidInput, "client certificates need TLS");
@@ -176,10 +177,7 @@ pub fn open(settings: &Settings, alpn: &[&str]) -> io::Result<Option<Encryption>
     let (certificate, allow_readable) = (certificate.clone(), settings.allow_readable_secrets);
     let identity = Watched::open(paths, move || {
         let identity = read_identity(&certificate)?;
-        // Only a warning: a node that has started with this key must start again.
-        if let Err(error) = check_mode(&certificate.key, allow_readable) {
-            warn!("{}", named(&certificate.key, &error));
-        }
+        check_mode(&certificate.key, allow_readable).map_err(|it| named(&certificate.key, &it))?;
         Ok(identity)
     })?;
     let authorities = settings.client_authorities.clone().map(|path| {

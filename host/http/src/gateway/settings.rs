@@ -27,7 +27,7 @@ pub struct Settings {
     pub connections: usize,
     /// Where to report a token file or a certificate that has changed and cannot be loaded.
     pub staleness: Option<Staleness>,
-    /// Accepts a token file that everybody on this machine may read, as containers mount secrets.
+    /// Accepts a token file or a TLS key that all users may read, as containers mount secrets.
     pub allow_readable_secrets: bool,
 }
 

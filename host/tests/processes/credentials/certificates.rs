@@ -138,11 +138,13 @@ fn the_expiry_of_an_intermediate_is_announced_if_a_connected_client_needs_it() {
 }
 
 #[test]
-fn a_tls_key_that_all_users_can_read_is_used_with_a_warning() {
+fn a_tls_key_that_all_users_can_read_is_refused() {
     let node = Node::start(true);
     assert!(!node.process.errors().contains("chmod 600"));
     fs::set_permissions(node.folder.join("node.key"), Permissions::from_mode(0o644)).unwrap();
     node.process.expect_error("node.key: every user on this machine can read it");
+    assert!(!node.process.errors().contains("reloaded after a change"));
+    fs::set_permissions(node.folder.join("node.key"), Permissions::from_mode(0o600)).unwrap();
     node.process.expect_error("reloaded after a change");
 }
 

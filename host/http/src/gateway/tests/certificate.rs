@@ -29,6 +29,8 @@ impl Files {
         let folder = tempfile::tempdir().unwrap();
         let path = |name| -> PathBuf { folder.path().join(name) };
         let certificate = Certificate { chain: path("cert.pem"), key: path("key.pem") };
+        // Only its owner can read a temporary file.
+        tempfile::NamedTempFile::new_in(&folder).unwrap().persist(&certificate.key).unwrap();
         Self { certificate, _folder: folder }
     }
 
@@ -198,4 +200,18 @@ fn authorities_need_tls_and_a_usable_file() {
     assert!(refusal(&settings).ends_with("key.pem: client certificates need TLS"));
     settings.certificate = Some(files.certificate.clone());
     assert!(refusal(&settings).contains("key.pem: it contains no certificate"));
+}
+
+#[cfg(unix)]
+#[test]
+fn a_key_that_all_users_can_read_needs_the_option() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let files = Files::new();
+    files.renew();
+    fs::set_permissions(&files.certificate.key, fs::Permissions::from_mode(0o644)).unwrap();
+    files.fail("key.pem: every user on this machine can read it");
+    let mut settings = local();
+    (settings.certificate, settings.allow_readable_secrets) = (Some(files.certificate), true);
+    assert!(crate::gateway::certificate::open(&settings, &[]).is_ok());
 }
