@@ -30,10 +30,10 @@ def package(it: Shop) -> None:
 
     _, standby = it.settle()
     said = done(standby, "sh", "-c", "dpkg --purge coracle 2>&1")
-    want("systemctl disable nginx.service" in said, f"no warning that nginx may start:\n{said}")
+    want("nginx.service is disabled here" in said, f"a boot may start nginx:\n{said}")
     left = done(standby, "find", "/etc", "/var/lib", "-name", "*coracle*")
     want(not left, f"purging has left\n{left}")
-    print("a purge leaves nothing, and names the units that are unguarded")
+    print("a purge leaves nothing, and disables the units that are unguarded")
 
 
 def upgrade(it: Shop) -> None:

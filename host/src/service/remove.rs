@@ -33,11 +33,10 @@ pub fn here(name: &str) -> io::Result<ExitCode> {
         )));
     }
     undefine(&site)?;
-    for unit in old.iter().flat_map(Definition::units) {
-        complain(format_args!(
-            "warning: nothing keeps {unit} from starting here now; if another machine still runs \
-             it, use `systemctl disable {unit}`"
-        ));
+    if let Some(systemd) = Systemd::find(&site.config.path)
+        && is_defined_elsewhere(&site).unwrap_or(true)
+    {
+        old.iter().flat_map(Definition::units).try_for_each(|unit| disable(&systemd, unit))?;
     }
     Ok(give_done(&format_args!("{name}: removed from {}", site.machine)))
 }
@@ -89,6 +88,21 @@ fn is_held_in_maintenance(site: &Site) -> io::Result<bool> {
     let view = list::find(&mut connect(&ServersArguments::default())?, &site.service)?;
     let is_awaited = view.reports.values().any(|report| report.state == State::Maintenance);
     Ok(view.holder() == Some(&site.machine) && is_awaited)
+}
+
+fn is_defined_elsewhere(site: &Site) -> io::Result<bool> {
+    let mut client = connect(&ServersArguments::default())?;
+    let view = View::read(&mut client, &site.service).map_err(Error::other)?;
+    Ok(view.reports.keys().any(|machine| *machine != site.machine))
+}
+
+/// Keeps the next boot from starting a unit that has lost its guard.
+fn disable(systemd: &Systemd, unit: &str) -> io::Result<()> {
+    systemd.control(&["disable", "--", unit]).map_err(|why| {
+        Error::other(format!("the service is removed, but a boot may start {unit} here: {why}"))
+    })?;
+    complain(format_args!("note: {unit} is disabled here, since another machine may run it"));
+    Ok(())
 }
 
 fn forget(site: &Site) -> io::Result<()> {

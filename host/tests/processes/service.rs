@@ -111,6 +111,35 @@ impl Pair {
 }
 
 #[test]
+fn removing_a_service_disables_its_units_unless_no_other_machine_has_it() {
+    let trio = Cluster::steady(&[]);
+    let pair = Pair::new("service-disables", &trio.servers());
+    let script = format!("#!/bin/sh\necho \"$*\" >>{}\n", pair.path("calls"));
+    let systemctl = pair.folder.write("systemctl", &script);
+    fs::set_permissions(systemctl, Permissions::from_mode(0o700)).unwrap();
+    let disables = |servers: &str| {
+        fs::create_dir_all(pair.path("a/services")).unwrap();
+        fs::set_permissions(pair.path("a/services"), Permissions::from_mode(0o755)).unwrap();
+        pair.folder.write("a/services/shop.toml", "[[resources]]\nunit = \"web.service\"\n");
+        pair.folder.write("calls", "");
+        let environment = [
+            ("CORACLE_CONFIG", &*pair.path("a/coracle.toml")),
+            ("CORACLE_SERVERS", servers),
+            ("CORACLE_UNIT_DIR", pair.folder.path()),
+            ("PATH", pair.folder.path()),
+        ];
+        let ended = run_in(&["service", "remove", "shop"], &environment);
+        assert!(ended.code == Some(0) && !ended.errors.contains("shop.toml"), "{ended:?}");
+        pair.read("calls").contains("disable -- web.service")
+    };
+    assert!(!disables(&pair.servers));
+    assert!(disables("127.0.0.1:1"), "without the cluster, it cannot tell");
+    let _agent = pair.start("b", &[]);
+    pair.expect(&["shop: "]);
+    assert!(disables(&pair.servers));
+}
+
+#[test]
 fn a_service_moves_by_request_for_maintenance_after_crashes_and_at_shutdown() {
     let trio = Cluster::steady(&[]);
     let pair = Pair::new("service-moves", &trio.servers());
