@@ -4,8 +4,8 @@ use core::{marker::PhantomData, net::SocketAddrV4};
 
 use chacha20::ChaCha12Rng;
 use coracle::{
-    Array, Buffers, Caller, Checksum, Event, MachineEvent, Node, NodeId, Options, Platform, Slot,
-    Ticks, Timing,
+    Array, Buffers, Caller, Checksum, Event, Key, MachineEvent, Node, NodeId, Options, Platform,
+    Slot, Ticks, Timing,
     rand_core::{Rng, SeedableRng},
 };
 use coracle_board::{Remedy, Silence};
@@ -38,6 +38,8 @@ pub static PRESSED: Signal<CriticalSectionRawMutex, ()> = Signal::new();
 pub struct Board<F: NorFlash + 'static> {
     /// The member's id.
     pub id: NodeId,
+    /// The cluster's key.
+    pub key: Key,
     /// 32 bytes from the hardware random number generator.
     pub seed: [u8; 32],
     /// Its flash.
@@ -95,7 +97,7 @@ pub async fn run<F: NorFlash<Error: Format>>(
     let mut salt = [0; 16];
     random.fill_bytes(&mut salt);
     let (id, rated_erases) = (board.id, board.rated_erases);
-    let mut network = Network::new(stack, id, salt);
+    let mut network = Network::new(stack, id, board.key, salt);
     let own_random = ChaCha12Rng::from_rng(&mut random);
     // After a power loss, the start may erase a whole log.
     feed();

@@ -67,10 +67,10 @@ pub struct Network {
 
 impl Network {
     /// Opens the sockets. The salt must be freshly random on every boot.
-    pub fn new(stack: Stack<'static>, id: NodeId, salt: [u8; 16]) -> Self {
+    pub fn new(stack: Stack<'static>, id: NodeId, key: Key, salt: [u8; 16]) -> Self {
         static OUTGOING: ConstStaticCell<Buffer> = ConstStaticCell::new([0; _]);
 
-        let envelope = Envelope::new(&[KEY], salt, Some(id), ticks(settings::HEARTBEAT));
+        let envelope = Envelope::new(&[key], salt, Some(id), ticks(settings::HEARTBEAT));
         Self {
             sockets: Sockets::new(stack, settings::PORT),
             envelope: unwrap!(envelope.ok()),
@@ -139,21 +139,27 @@ pub const fn own_id() -> NodeId {
     }
 }
 
-/// The key from `settings.rs`. An invalid one fails the build.
-const KEY: Key = match settings::KEY {
-    None => Key::Plain,
-    Some(digits) => {
-        let digits = digits.as_bytes();
-        assert!(digits.len() == 64, "CORACLE_KEY must have 64 hexadecimal digits");
-        let mut secret = [0; 32];
-        let mut at = 0;
-        while at < secret.len() {
-            secret[at] = digit(digits[2 * at]) << 4 | digit(digits[2 * at + 1]);
-            at += 1;
-        }
-        Key::Member(secret)
+/// This image's key. Call it in a `const`, so that a missing or invalid one fails the build.
+pub const fn own_key() -> Key {
+    let digits = match (settings::KEY, settings::PLAIN) {
+        (Some(line), _) => match line.as_bytes().trim_ascii() {
+            [b'm', b'e', b'm', b'b', b'e', b'r', b' ', digits @ ..] | digits => digits,
+        },
+        (None, Some(plain)) if matches!(plain.as_bytes(), b"1") => return Key::Plain,
+        (None, _) => core::panic!(
+            "without a key, this member would obey anybody: set CORACLE_KEY to one from \
+             `coracle key new`, or on a trusted network CORACLE_PLAIN=1"
+        ),
+    };
+    assert!(digits.len() == 64, "CORACLE_KEY must have 64 hexadecimal digits");
+    let mut secret = [0; 32];
+    let mut at = 0;
+    while at < secret.len() {
+        secret[at] = digit(digits[2 * at]) << 4 | digit(digits[2 * at + 1]);
+        at += 1;
     }
-};
+    Key::Member(secret)
+}
 
 const fn digit(digit: u8) -> u8 {
     match digit {

@@ -21,9 +21,11 @@ pub const PORT: u16 = 9000;
 /// This image's member id. `MEMBER=2 cargo nucleo` builds and flashes member 2.
 pub const MEMBER: Option<&str> = option_env!("MEMBER");
 
-/// The secret from `coracle key new`, as 64 hex digits. Without it, anyone on the network can forge
-/// datagrams.
+/// The line that `coracle key new` prints, or its 64 hex digits.
 pub const KEY: Option<&str> = option_env!("CORACLE_KEY");
+
+/// `1` allows an image without a key. Anyone on the network then controls the cluster.
+pub const PLAIN: Option<&str> = option_env!("CORACLE_PLAIN");
 
 /// The Wi-Fi name and password, for boards with Wi-Fi.
 pub const WIFI: (Option<&str>, Option<&str>) =

@@ -48,8 +48,15 @@ async fn live(spawner: Spawner) -> ! {
         embassy_net::new(WithArp(card), network::config(id), resources, sockets::seed(&seed));
     spawner.spawn(unwrap!(carry(runner)));
 
-    let board =
-        Board { id, seed, flash: Kept::take(), ring: RING, rated_erases: 100_000, place: &MEMBER };
+    let board = Board {
+        id,
+        key: const { network::own_key() },
+        seed,
+        flash: Kept::take(),
+        ring: RING,
+        rated_erases: 100_000,
+        place: &MEMBER,
+    };
     member::run(board, stack, machine::feed_watchdog).await
 }
 

@@ -83,6 +83,7 @@ async fn main(spawner: Spawner) -> ! {
 
     let board = Board {
         id,
+        key: const { network::own_key() },
         seed,
         flash: SecondBank::new(pins.FLASH),
         ring: RING,

@@ -65,7 +65,15 @@ async fn main(spawner: Spawner) -> ! {
     spawner.spawn(unwrap!(join_and_light(control, stack)));
     spawner.spawn(unwrap!(press(pins.BOOTSEL)));
 
-    let board = Board { id, seed, flash, ring: RING, rated_erases: 100_000, place: &MEMBER };
+    let board = Board {
+        id,
+        key: const { network::own_key() },
+        seed,
+        flash,
+        ring: RING,
+        rated_erases: 100_000,
+        place: &MEMBER,
+    };
     member::run(board, stack, || watchdog.feed(WATCHDOG_TIMEOUT)).await
 }
 
