@@ -4,7 +4,13 @@
  *     member 2 9001 9002 9003
  *     member 3 9001 9002 9003
  *
- * A line typed into one member is printed by all. Try killing and restarting any of them. */
+ * A line typed into one member is printed by all. Try killing and restarting any of them.
+ *
+ * Run `coracle key new > cluster.key`, and compile with -DCORACLE_KEY_FILE='"cluster.key"'. */
+#if !defined CORACLE_KEY_FILE && !CORACLE_PLAIN
+#error "without a key, this member would obey anybody: define CORACLE_KEY_FILE, or on a trusted network CORACLE_PLAIN"
+#endif
+
 #define _POSIX_C_SOURCE 200809L
 
 #include <arpa/inet.h>
@@ -23,7 +29,7 @@
 static coracle_node node;
 static coracle_caller caller;
 static int is_calling; /* whether a command is in progress */
-static unsigned char buffer[CORACLE_DATAGRAM_BYTES];
+static unsigned char buffer[CORACLE_SEALED_BYTES];
 
 static void check(int is_good, const char *what) {
     if (is_good) return;
@@ -108,8 +114,23 @@ static int file_open(const char *name, uint32_t length) {
 
 /* ---- The member ---- */
 
+static coracle_key read_key(void) {
+    coracle_key key = {CORACLE_KEY_PLAIN, {0}};
+#ifdef CORACLE_KEY_FILE
+    char line[200] = "";
+    FILE *file = fopen(CORACLE_KEY_FILE, "r");
+    check(file != NULL, CORACLE_KEY_FILE);
+    (void)!fgets(line, sizeof line, file);
+    fclose(file);
+    check_node(coracle_key_parse(&key, line), CORACLE_KEY_FILE);
+#endif
+    return key;
+}
+
 static void start(uint32_t id, uint32_t count) {
     static int file;
+    static coracle_envelope envelope;
+    coracle_key key = read_key();
     uint32_t others[CORACLE_MEMBERS];
     char name[32];
     coracle_options options;
@@ -135,6 +156,7 @@ static void start(uint32_t id, uint32_t count) {
     flash.buffer = buffer;
     flash.buffer_size = sizeof buffer;
     check_node(coracle_start_with_flash(&node, sizeof node, &options, &flash), name);
+    check_node(coracle_seal(&envelope, sizeof envelope, &node, &key, 1), "key");
     check_node(coracle_caller_start(&caller, sizeof caller, &node, 20), "caller");
 }
 
@@ -174,7 +196,7 @@ static void serve(int udp, char **ports) {
             /* Treat a failed send as packet loss. */
             (void)!sendto(udp, event.data, event.length, 0, (struct sockaddr *)&to, sizeof to);
             break;
-        case CORACLE_SEND_TO_CLIENT:
+        case CORACLE_SEND_TO_ADDRESS: /* a client, or a handshake */
             (void)!sendto(udp, event.data, event.length, 0, (const struct sockaddr *)event.address,
                           (socklen_t)event.address_length);
             break;

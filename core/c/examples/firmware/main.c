@@ -2,7 +2,13 @@
  * a real board only needs line_receive() and line_send() for its serial line or network card.
  *
  * The emulated board has no line, so this is a single-member cluster. It lights a lamp, reads the
- * state back, and exits. */
+ * state back, and exits.
+ *
+ * Define CORACLE_KEY as the line that `coracle key new` prints, in quotes. */
+#if !defined CORACLE_KEY && !CORACLE_PLAIN
+#error "without a key, this member would obey anybody: define CORACLE_KEY, or on a trusted line CORACLE_PLAIN"
+#endif
+
 #include "coracle.h"
 
 enum { DATAGRAM = 512 }; /* the line's largest datagram */
@@ -34,9 +40,9 @@ static uint64_t clock_now(void) {
     return now;
 }
 
-/* Returns the length of a received datagram, or zero. */
-static size_t line_receive(unsigned char *into, size_t room) {
-    (void)into, (void)room;
+/* Returns the length of a received datagram, or zero. The sender's id serves as its address. */
+static size_t line_receive(unsigned char *from, unsigned char *into, size_t room) {
+    (void)from, (void)into, (void)room;
     return 0;
 }
 
@@ -44,6 +50,10 @@ static void line_send(uint32_t to, const void *datagram, size_t length) {
     (void)to, (void)datagram, (void)length;
 }
 
+#ifdef CORACLE_KEY
+/* Supply the board's hardware generator: numbers that repeat would break the encryption. */
+uint64_t random_number(void *context);
+#else
 /* Use a hardware generator in production: the numbers must differ between boards and boots. */
 static uint64_t random_number(void *context) {
     static uint64_t state = 1;
@@ -51,6 +61,7 @@ static uint64_t random_number(void *context) {
     state = state * UINT64_C(6364136223846793005) + SYSTICK_VALUE;
     return state ^ (state >> 31);
 }
+#endif
 
 /* A semihosting call to the emulator. Production firmware has none. */
 static void debugger(uint32_t operation, const void *argument) {
@@ -97,6 +108,16 @@ static int restore(void *context, coracle_source *source) {
 
 /* ---- The member ---- */
 
+static int seal(void) {
+#ifdef CORACLE_KEY
+    static coracle_envelope envelope;
+    coracle_key key;
+    return coracle_key_parse(&key, CORACLE_KEY) || coracle_seal(&envelope, sizeof envelope, &node, &key, 1);
+#else
+    return 0;
+#endif
+}
+
 static int start(void) {
     static unsigned char snapshots[2 * 512];
     coracle_options options;
@@ -104,7 +125,7 @@ static int start(void) {
     options.id = 1;
     options.others = others;
     options.others_count = others_count;
-    options.datagram = DATAGRAM;
+    options.datagram = DATAGRAM - (CORACLE_SEALED_BYTES - CORACLE_DATAGRAM_BYTES);
     options.random = random_number;
     options.apply = apply;
     options.snapshot = snapshot;
@@ -118,14 +139,15 @@ int main(void) {
     static const unsigned char light_lamp_3[] = {3, 1};
     int is_proposed = 0;
     clock_start();
-    if (start()) finish(1);
+    if (start() || seal()) finish(1);
     for (;;) {
         size_t length;
+        unsigned char from = 0;
         coracle_event event;
         int status;
         coracle_tell_time(&node, clock_now());
-        while ((length = line_receive(buffer, sizeof buffer)) > 0) {
-            coracle_receive(&node, NULL, 0, buffer, length);
+        while ((length = line_receive(&from, buffer, sizeof buffer)) > 0) {
+            coracle_receive(&node, &from, 1, buffer, length);
         }
         if (!is_proposed) {
             is_proposed = !coracle_propose(&node, light_lamp_3, sizeof light_lamp_3, NULL, NULL);
@@ -134,6 +156,9 @@ int main(void) {
             switch (event.kind) {
             case CORACLE_SEND_TO_PEER:
                 line_send(event.peer, event.data, event.length);
+                break;
+            case CORACLE_SEND_TO_ADDRESS: /* a handshake */
+                line_send(*(const unsigned char *)event.address, event.data, event.length);
                 break;
             case CORACLE_APPLIED:
                 if (coracle_read(&node, NULL)) finish(2);
