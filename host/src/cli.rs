@@ -36,6 +36,7 @@ use crate::os;
 #[cfg(all(linux, feature = "service"))]
 use crate::service::ServiceArguments;
 use crate::settings::config_file::options;
+use crate::settings::variables;
 #[cfg(feature = "http")]
 use crate::setup::certificates::CertificatesArguments;
 use crate::setup::config::ConfigArguments;
@@ -50,8 +51,6 @@ use crate::text::print::complain;
 /// while a majority of them is up. Try it with `coracle cluster`. For a real cluster, run
 /// `coracle init` on one machine and `coracle join` on the others. Then store keys with
 /// `coracle client`, or run a service on one machine at a time with `coracle service`.
-///
-/// Without a key (see `coracle key`), use trusted networks only.
 #[derive(Parser)]
 #[command(name = "coracle", version = env!("CORACLE_VERSION"), after_help = AFTER_HELP)]
 pub struct Cli {
@@ -75,7 +74,7 @@ pub struct GlobalArguments {
     #[arg(long, global = true, value_name = "FILE", display_order = 899)]
     pub config_file: Option<PathBuf>,
     /// Key file for encrypting and authenticating datagrams; see `coracle key` [default:
-    /// CORACLE_KEY_FILE, the configuration file's, or no encryption]
+    /// CORACLE_KEY_FILE, or the configuration file's]
     #[arg(long, global = true, value_name = "FILE", display_order = 900)]
     pub key_file: Option<PathBuf>,
     /// Accept key and token files that all users can read, as Docker and Kubernetes mount them
@@ -175,15 +174,15 @@ pub enum Action {
     /// After `coracle init` or `coracle join` it needs no options, and runs as a service. Otherwise
     /// name the nodes on the command line, in a file, or by local ports as in raft-homework:
     ///
-    ///   coracle node --id 1 --listen HOST:PORT --peer 2=HOST:PORT --peer 3=HOST:PORT
-    ///   coracle node --config FILE 0
+    ///   coracle node --id 1 --listen HOST:PORT --peer 2=HOST:PORT,3=HOST:PORT --data-dir DIR
+    ///   coracle node --config FILE 0 --data-dir DIR
     ///   coracle node -m 8001 -o 8002 8003
     ///
     /// The node reads add N, sub N, mul N and get from standard input, and exits on an empty line
     /// or the end of input. Use --no-console to run it as a service.
     ///
-    /// Without --data-dir, nothing is stored. A new cluster forms once all its nodes are running,
-    /// or a majority with --data-dir and --first-start.
+    /// A node needs --data-dir or --memory and, unless it listens on loopback, --key-file or --plain.
+    /// A new cluster forms once all its nodes are running, or a majority with --first-start.
     #[command(verbatim_doc_comment)]
     Node(Box<NodeArguments>),
     /// Run a node under chistributed's ZeroMQ broker
@@ -420,9 +419,18 @@ impl Cli {
             };
             exit(&error, status)
         });
-        if let Action::Node(node) = &mut cli.action {
-            node.file = file;
-        }
+        let read = match &mut cli.action {
+            Action::Node(node) => {
+                node.file = file;
+                node.read_variables(&variables::own).map_err(|why| ("node", why))
+            }
+            #[cfg(feature = "http")]
+            Action::Cluster(cluster) => {
+                cluster.http.read_variables(&variables::own).map_err(|why| ("cluster", why))
+            }
+            _ => Ok(()),
+        };
+        read.unwrap_or_else(|(verb, why)| refuse(verb, why.to_string()));
         cli
     }
 

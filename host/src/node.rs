@@ -1,6 +1,7 @@
 //! `coracle node`: one member of a cluster, and its console.
 
 mod arguments;
+mod choices;
 pub mod console;
 pub mod counters;
 pub mod environment;
@@ -37,7 +38,7 @@ use coracle_server::internal::{Elsewhere, Roster, ServerInternals, StepsInternal
 use coracle_server::{End, Failure, Handle, Server, ThreadMachine};
 use coracle_store::internal::StoreSettings as _;
 use coracle_store::{Store, Watches};
-use log::{Level, info, log, warn};
+use log::{info, warn};
 use num_bigint::BigInt;
 
 use crate::faults::{Control, Orders, SharedFaults, bind_controlled};
@@ -67,18 +68,18 @@ type Member = Handle<Store>;
 /// When the nodes are not found, the address stays in use, the node cannot go on, or the console not
 /// be read or written.
 pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
+    if arguments.check {
+        return arguments.check_start();
+    }
+    arguments.check_choices(None)?;
+    #[cfg(feature = "http")]
+    arguments.check_exposure()?;
     if arguments.is_witness() {
         let server = || arguments.apply_to_witness(Server::witness());
         let Some(opened) = open(arguments, timing, server)? else { return Ok(()) };
         #[cfg(feature = "http")]
         let _gateway = opened.answer_http(arguments, None)?;
         let Opened { mut steps, faults, .. } = opened;
-        if !arguments.is_durable() {
-            warn!(
-                "this witness stores nothing: after a restart its vote is missing until the servers have admitted \
-                 it again; --data-dir stores it"
-            );
-        }
         return run_alone(arguments, &mut steps, faults);
     }
     let (init, capacity) = (arguments.init.clone(), arguments.limits.capacity());
@@ -107,14 +108,6 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
     memory.iter().try_for_each(|memory| memory::watch(steps.handle(), *memory, capacity.bytes))?;
     #[cfg(feature = "etcd")]
     let _etcd = etcd::start(arguments, &steps, &roster, timing)?;
-    if !arguments.is_durable() {
-        // At a console that is most often meant.
-        let level = if arguments.is_service() { Level::Warn } else { Level::Info };
-        log!(
-            level,
-            "this node stores nothing, and loses its state at a restart: --data-dir stores it"
-        );
-    }
     #[cfg(feature = "http")]
     let _integer = (arguments.integer_port())
         .map(|port| integer::serve(port, &steps.handle(), &roster, &init))
@@ -179,7 +172,7 @@ fn open<M: ThreadMachine>(
     timing: Timing,
     server: impl Fn() -> Server<M>,
 ) -> io::Result<Option<Opened<M>>> {
-    let mut roster = once_it_is_there(arguments, || arguments.roster())?;
+    let mut roster = once_it_is_there(arguments, || arguments.checked_roster())?;
     let socket = once_it_is_there(arguments, || bind_current(arguments, &mut roster))?;
     let Some(socket) = socket else { return Ok(None) };
     let advertised = arguments.advertised(&roster)?;
@@ -187,12 +180,6 @@ fn open<M: ThreadMachine>(
         once_it_is_there(arguments, || address_like(name, roster.listen))?;
     }
     let faults = arguments.faults.of(&roster);
-    if key::keys().is_none() && !roster.listen.ip().is_loopback() {
-        warn!(
-            "datagrams are not sealed: anyone who can reach this node can change or destroy its cluster; \
-             see `coracle key --help`"
-        );
-    }
     #[cfg(feature = "http")]
     let tap = Tap::default();
     let ancestors = ancestors(arguments);
@@ -214,10 +201,7 @@ fn open<M: ThreadMachine>(
         if let Some(name) = &advertised {
             server = server.advertise(name);
         }
-        if let Some(keys) = key::keys() {
-            server = server.keys(keys.clone());
-        }
-        server.ancestors(ancestors.clone())
+        arguments.secure(server).ancestors(ancestors.clone())
     };
     let open =
         |server| while_starting(|| os::open_member(server, socket.try_clone()?, faults.clone()));
@@ -226,7 +210,8 @@ fn open<M: ThreadMachine>(
         if let Some(file) = unformed::file_of(arguments) {
             unformed::await_cluster(file, open(configured().wait_to_be_added())?, tell_manager)?;
         }
-        open(configured()).map_err(|error| with_remedy(arguments, error))
+        let explain = |error| choices::explain_silence(error, roster.listen);
+        open(configured()).map_err(|error| explain(with_remedy(arguments, error)))
     })?;
     // Whoever allows readable secrets has no other users, as in a container.
     let has_secrets = !arguments.is_witness() && !key::allows_readable_secrets();
@@ -380,7 +365,7 @@ fn bind_current(arguments: &NodeArguments, roster: &mut Roster) -> io::Result<Op
     if let Some(name) = &name
         && listen_address(name)? != roster.listen
     {
-        *roster = arguments.roster()?;
+        *roster = arguments.checked_roster()?;
     }
     let name = name.map(|name| format!("{name}: ")).unwrap_or_default();
     let remedy = match arguments.file {
@@ -391,8 +376,9 @@ fn bind_current(arguments: &NodeArguments, roster: &mut Roster) -> io::Result<Op
     Err(io::Error::new(error.kind(), why))
 }
 
-/// Adds the way out for a machine whose file has a new address, or a new data directory.
+/// Adds the way out for a node that lacks a key, or whose file has a new address or data directory.
 fn with_remedy(arguments: &NodeArguments, error: io::Error) -> io::Error {
+    let error = choices::explain(error, arguments.file.is_some());
     let (Some(file), Some(cause)) = (arguments.own_file(), error.get_ref()) else { return error };
     let remedy = if cause.is::<Elsewhere>() {
         crate::setup::join_anew(file)

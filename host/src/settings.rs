@@ -10,3 +10,4 @@ pub mod servers;
 pub mod sizes;
 pub mod state_machine;
 pub mod toml_file;
+pub mod variables;

@@ -65,7 +65,7 @@ class Coracle(System):
         machine.start(
             self.program, "node", "--no-console", "--id", str(machine.place),
             "--listen", f"{machine.address}:9000", *peers, "--data-dir", "/var/lib/coracle/node",
-            *self.node_options,
+            "--plain", *self.node_options,
         )  # fmt: skip
 
     def stand(self, machine: Machine) -> None:

@@ -87,7 +87,7 @@ pub fn start() -> Arc<EtcdApi> {
     let store = Store::new(Number::ZERO, STANDARD_CAPACITY);
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = socket.local_addr().unwrap().to_string();
-    let member = Server::new(store).id(1).listen(address).socket(socket).start().unwrap();
+    let member = Server::new(store).id(1).listen(address).socket(socket).memory().start().unwrap();
     Arc::new(EtcdApi::new(member, Options::new(String::new(), Duration::from_secs(1))))
 }
 

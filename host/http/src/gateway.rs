@@ -20,7 +20,7 @@ pub use access::{Grant, monitor_token, operator_token, token};
 pub use bodies::Lane;
 pub use certificate::{read_chain, read_key};
 pub use protocol::{Busy, Peer, Protocol};
-pub use settings::{Certificate, Settings, Tokens};
+pub use settings::{Certificate, Lack, Settings, Tokens};
 pub use write_timeout::Stream;
 
 use std::io::{self, ErrorKind};
@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 
 use axum::Router;
 use coracle_server::internal::Staleness;
-use log::{info, warn};
+use log::info;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
@@ -57,8 +57,8 @@ impl Gateway {
     /// Starts a gateway on its own threads.
     ///
     /// # Errors
-    /// If the address cannot be bound, a token or certificate file is unusable, or other machines
-    /// could connect without a token.
+    /// If the address cannot be bound, a token or certificate file is unusable, or an address off
+    /// loopback lacks tokens, or both a certificate and [`plain`](Settings::plain).
     pub fn start(settings: &Settings, backend: Arc<dyn Backend>) -> io::Result<Self> {
         let (clients, failovers) = (Clients::new(backend), Arc::new(Failovers::default()));
         let routes =
@@ -115,12 +115,17 @@ impl Gateway {
         let failed = |error: io::Error| {
             io::Error::new(error.kind(), format!("{}: {error}", settings.listen))
         };
-        let is_local = settings.are_local();
-        if settings.lack_a_token() {
-            let why = "beyond this machine, HTTP needs a token";
+        if let Err(lack) = settings.check_exposure() {
+            let why = match lack {
+                Lack::Token => "beyond this machine, HTTP needs a token",
+                Lack::Tls => {
+                    "without TLS, tokens would cross the network in the clear: set `certificate`, or \
+                     on a trusted network `plain`"
+                }
+            };
             return Err(failed(io::Error::new(ErrorKind::PermissionDenied, why)));
         }
-        let access = Access::new(settings, is_local)?;
+        let access = Access::new(settings, settings.are_local())?;
         let certificate = certificate::open(settings, alpn)?;
         let listener = TcpListener::bind(settings.listen).map_err(failed)?;
         listener.set_nonblocking(true)?;
@@ -133,12 +138,6 @@ impl Gateway {
             None => ", with a token",
         };
         info!("{name} at {scheme}://{address}/{credential}");
-        if !is_local && certificate.is_none() {
-            warn!(
-                "{name} at {address} is not encrypted: others can read the token in transit; use a certificate, \
-                 or a TLS proxy"
-            );
-        }
         let threads = Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("http")

@@ -35,7 +35,8 @@
 //! }
 //! ```
 //!
-//! [`Settings`] has the tokens and the certificate. Without either, a gateway listens only on loopback.
+//! [`Settings`] has the tokens and the certificate. Off loopback, a gateway needs both, or tokens and
+//! [`plain`](Settings::plain).
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 

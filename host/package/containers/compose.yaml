@@ -1,7 +1,8 @@
 # Five nodes on one machine, each of which keeps its state in a volume. See docs/use/containers.md.
 # Their ports are published on loopback, where `coracle client` looks by default.
 #
-# To encrypt their traffic, run `coracle key new > cluster.key`, give each node `secrets: [coracle]` and
+# They have no key, which suits a private network on one machine. To encrypt their traffic, run
+# `coracle key new > cluster.key`, give each node `secrets: [coracle]`, replace its CORACLE_PLAIN by
 # `CORACLE_KEY_FILE: /run/secrets/coracle`, and add `secrets: {coracle: {file: ./cluster.key}}` below. The
 # image sets CORACLE_ALLOW_READABLE_SECRETS, so the secret's mode may be 0444.
 
@@ -17,6 +18,7 @@ services:
       NODE_ID: "1"
       PEER_IDS: "2,3,4,5"
       CORACLE_SERVERS: node1:50051
+      CORACLE_PLAIN: "1"
     ports:
       - "127.0.0.1:50051:50051/udp"
     volumes:
@@ -28,6 +30,7 @@ services:
       NODE_ID: "2"
       PEER_IDS: "1,3,4,5"
       CORACLE_SERVERS: node2:50051
+      CORACLE_PLAIN: "1"
     ports:
       - "127.0.0.1:50052:50051/udp"
     volumes:
@@ -39,6 +42,7 @@ services:
       NODE_ID: "3"
       PEER_IDS: "1,2,4,5"
       CORACLE_SERVERS: node3:50051
+      CORACLE_PLAIN: "1"
     ports:
       - "127.0.0.1:50053:50051/udp"
     volumes:
@@ -50,6 +54,7 @@ services:
       NODE_ID: "4"
       PEER_IDS: "1,2,3,5"
       CORACLE_SERVERS: node4:50051
+      CORACLE_PLAIN: "1"
     ports:
       - "127.0.0.1:50054:50051/udp"
     volumes:
@@ -61,6 +66,7 @@ services:
       NODE_ID: "5"
       PEER_IDS: "1,2,3,4"
       CORACLE_SERVERS: node5:50051
+      CORACLE_PLAIN: "1"
     ports:
       - "127.0.0.1:50055:50051/udp"
     volumes:

@@ -98,7 +98,7 @@ fn measure(
         let others = ids.iter().filter(|other| **other != id);
         let server = others.fold(server, |server, other| server.peer(*other, address(*other)));
         match folder {
-            None => server.start(),
+            None => server.memory().start(),
             Some(folder) => {
                 let folder = folder.join(id.to_string());
                 fs::create_dir_all(&folder)?;

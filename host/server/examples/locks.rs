@@ -1,7 +1,7 @@
 //! Locks that only one owner can hold at a time, on three members.
 //!
-//! `cargo run -p coracle-server --example locks` runs all three. To run them in three terminals, or on
-//! three machines, give each its id: `... --example locks 1`.
+//! `cargo run -p coracle-server --example locks` runs all three. To run them in three terminals, give
+//! each its id: `... --example locks 1`. They keep the locks in memory; `killed.rs` stores them.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -44,7 +44,7 @@ impl Locks {
 pub const MEMBERS: &str = "1=127.0.0.1:7101,2=127.0.0.1:7102,3=127.0.0.1:7103";
 
 pub fn member(id: u32) -> Builder<Locks> {
-    Server::service(Locks::default()).id(id).members(MEMBERS)
+    Server::service(Locks::default()).id(id).members(MEMBERS).memory()
 }
 
 fn main() -> Result<(), Box<dyn Error>> {

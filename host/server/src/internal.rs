@@ -41,6 +41,7 @@ use crate::service::Replica;
 pub use crate::service::envelope::{Envelope, Reply};
 pub use crate::service::trials::{changes, changes_for, convert, round_trip};
 pub use crate::session::{Courier, Delivery, InEpoch, Transport};
+pub use crate::settings::choices::Lack;
 pub use crate::shell::clock::system_clock;
 pub use crate::shell::event_loop::bind;
 pub use crate::shell::socket::{Socket, enlarge_buffers};
@@ -77,6 +78,7 @@ forward! {
     pub trait ServerInternals[M: ThreadMachine];
     impl[M: ThreadMachine] ServerInternals<M> for Server<M> {
         fn ancestors(self: Self, epochs: Vec<Epoch>) -> Self;
+        fn check_choices(self: Self, listen: Option<SocketAddr>) -> io::Result<()>;
         fn datagram_bytes(self: Self, bytes: u16) -> Self;
         fn describe(self: Self, describe: Describe) -> Self;
         fn filter(self: Self, filter: impl Filter + Send + 'static) -> Self;

@@ -3,7 +3,7 @@
 //! ```no_run
 //! # #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 //! # struct Locks { owners: std::collections::BTreeMap<String, u32> }
-//! use coracle_server::{Server, Service};
+//! use coracle_server::{Keyring, Server, Service};
 //!
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
 //! impl Service for Locks { // any state with Clone, Serialize and Deserialize
@@ -15,7 +15,8 @@
 //!     }
 //! }
 //! let members = "1=10.0.0.1:7000,2=10.0.0.2:7000,3=10.0.0.3:7000";
-//! let node = Server::service(Locks::default()).id(1).members(members).data_dir("locks").start()?;
+//! let server = Server::service(Locks::default()).id(1).members(members).data_dir("locks");
+//! let node = server.keys(Keyring::open("cluster.key")?).start()?; // from `coracle key new`
 //! let granted = node.command(("door".into(), 7)).await?; // on any member, once
 //! let holder = node.read(|locks| locks.owners.get("door").copied()).await?; // linearizable
 //! # Ok(()) }

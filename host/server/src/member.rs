@@ -223,6 +223,7 @@ impl<M: ThreadMachine> Member<M> {
         self.node_clock = NodeClock::Stopped;
         maintenance.contradiction = maintenance::contradiction::Contradiction::open(node)?;
         maintenance.founder.open(node, roster, settings)?;
+        settings.record_choices(node.storage_mut());
         maintenance.joining.open(node, settings)?;
         maintenance.promise = maintenance::promise::Promise::keep(node, settings.timing)?;
         Ok(())

@@ -2,7 +2,7 @@
 
 mod scratch;
 
-use std::net::UdpSocket;
+use std::net::{SocketAddr, UdpSocket};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::mpsc::sync_channel;
@@ -37,8 +37,10 @@ use crate::witness::Witness;
 /// A builder for a member: its state machine, id, addresses and options.
 ///
 /// [`id`](Self::id) and [`listen`](Self::listen) are required, as is [`peer`](Self::peer) for each
-/// other member, unless the member joins a running cluster. The options of `coracle node` have the
-/// same names and defaults, and its help describes them in detail.
+/// other member, unless the member joins a running cluster. It also needs a
+/// [`data_dir`](Self::data_dir) or [`memory`](Self::memory) and, unless it listens on loopback,
+/// [`keys`](Self::keys) or [`plain`](Self::plain). The options of `coracle node` have the same names
+/// and defaults, and its help describes them in detail.
 #[must_use = "a member runs once it is started"]
 pub struct Server<M: ThreadMachine> {
     pub(crate) application: Application<M>,
@@ -136,9 +138,16 @@ impl<M: ThreadMachine> Server<M> {
         self
     }
 
-    /// Stores the state in this directory, and resumes from it. By default nothing is stored.
+    /// Stores the state in this directory, and resumes from it.
     pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Self {
         self.settings.data_dir = Some(path.into());
+        self
+    }
+
+    /// Lets the member run without a [directory](Self::data_dir), if it has none. The cluster then
+    /// loses its data when half of its voters restart at once.
+    pub const fn memory(mut self) -> Self {
+        self.settings.is_memory = true;
         self
     }
 
@@ -187,10 +196,20 @@ impl<M: ThreadMachine> Server<M> {
         self
     }
 
-    /// Seals datagrams with these keys, which all members must have. Without keys, anyone who can
-    /// reach the member can change or destroy the cluster.
+    /// Seals datagrams with these keys, which all members must have. `coracle key new` makes a file
+    /// for [`Keyring::open`].
     pub fn keys(mut self, keys: Keyring) -> Self {
         self.settings.keys = Some(keys);
+        self
+    }
+
+    /// Lets the member run without [keys](Self::keys) on any address, if it has none. Anyone who can
+    /// reach it can then change or destroy the cluster.
+    ///
+    /// A member needs neither to [join](Self::join) a cluster that answers plain datagrams over the
+    /// network.
+    pub const fn plain(mut self) -> Self {
+        self.settings.is_plain = true;
         self
     }
 
@@ -381,8 +400,8 @@ impl<M: ThreadMachine> Server<M> {
     /// others yet; operations wait for them.
     ///
     /// # Errors
-    /// If an address does not resolve or stays in use, the directory is unusable, options conflict,
-    /// or the cluster to join does not answer.
+    /// If it lacks a directory or keys that it [needs](Self), an address does not resolve or stays in
+    /// use, the directory is unusable, options conflict, or the cluster to join does not answer.
     pub fn start(self) -> io::Result<Handle<M>> {
         let (tell, told) = sync_channel(1);
         let name = self.id.or(self.roster.as_ref().map(|roster| roster.id)).unwrap_or_default();
@@ -415,6 +434,8 @@ impl<M: ThreadMachine> Server<M> {
     /// As [`start`](Self::start).
     pub fn open(mut self) -> io::Result<Steps<M>> {
         let roster = self.take_roster(&SystemNetwork)?;
+        let bound = self.socket.as_ref().map(UdpSocket::local_addr).transpose()?;
+        self.settings.check_choices(bound.into_iter().chain([roster.listen]))?;
         let socket = match self.socket.take() {
             Some(socket) => socket,
             None => bind(roster.listen, BIND_LIMIT)?,
@@ -440,6 +461,7 @@ impl<M: ThreadMachine> Server<M> {
         seed: [u8; 32],
     ) -> io::Result<Member<M>> {
         let roster = self.take_roster(environment.network())?;
+        self.settings.check_choices([roster.listen])?;
         let stop = self.settings.stop.clone();
         Member::new(
             roster,
@@ -449,6 +471,12 @@ impl<M: ThreadMachine> Server<M> {
             ChaCha8Rng::from_seed(seed),
         )
         .map_err(|error| stop.explain(error))
+    }
+
+    /// Refuses what a start at this address would refuse for lack of a directory or keys. Without an
+    /// address, only the directory is checked.
+    pub(crate) fn check_choices(mut self, listen: Option<SocketAddr>) -> io::Result<()> {
+        self.settings.check_choices(listen)
     }
 
     fn take_roster(&mut self, network: &dyn Network) -> io::Result<Roster> {

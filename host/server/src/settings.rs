@@ -1,5 +1,7 @@
 //! A member's options, and the construction of its node.
 
+pub mod choices;
+
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -44,6 +46,8 @@ pub struct Settings {
     /// The maximum size of a snapshot without a directory. Memory is allocated on demand.
     pub snapshot_bytes: usize,
     pub data_dir: Option<PathBuf>,
+    /// Whether it may run without a directory.
+    pub is_memory: bool,
     pub is_first_start: bool,
     /// Whether it listens for an existing cluster even without a directory.
     pub listens_first: bool,
@@ -51,6 +55,10 @@ pub struct Settings {
     pub joining: Joining,
     /// The keys that seal its datagrams, if any.
     pub keys: Option<Keyring>,
+    /// Whether it may run without keys on any address.
+    pub is_plain: bool,
+    /// Whether it runs without keys only because the cluster that it joins does.
+    pub inherits_plain: bool,
     /// The timeout for the operations of a [`Handle`](crate::Handle).
     pub patience: Duration,
     /// How many servers must hold new commands, where there are witnesses.
@@ -113,11 +121,14 @@ impl Default for Settings {
             tables: TableLimits { sessions: 1024, pending: usize::from(MAX_PENDING) },
             snapshot_bytes: usize::try_from(64_u64 << 30).unwrap_or(usize::MAX),
             data_dir: None,
+            is_memory: false,
             is_first_start: false,
             listens_first: false,
             advertised: None,
             joining: Joining::default(),
             keys: None,
+            is_plain: false,
+            inherits_plain: false,
             patience: Duration::from_secs(10),
             least_copies: 1,
             is_witness: false,

@@ -191,7 +191,7 @@ impl<'a> Bench<'a> {
     fn joining(&self, port: u16) -> Vec<String> {
         let servers = self.cluster.servers();
         let servers: Vec<String> = servers.iter().map(|it| it.address.to_string()).collect();
-        let mut line = ["node", "--counted", "--learner"].map(str::to_owned).to_vec();
+        let mut line = ["node", "--counted", "--learner", "--memory"].map(str::to_owned).to_vec();
         line.extend(["--id".to_owned(), port.to_string()]);
         line.extend(["--listen".to_owned(), loopback(port).to_string()]);
         line.extend(["--join".to_owned(), servers.join(",")]);

@@ -143,7 +143,7 @@ mod tests {
             let line = line.replace(" $OPTIONS", options).replace("%i", "2");
             let cli = Cli::try_parse_from(line.split(' ')).unwrap();
             let Action::Node(node) = cli.action else { panic!("{line}") };
-            assert!(node.is_service() && node.is_durable(), "{line}");
+            assert!(node.is_service() && node.data_dir().is_some(), "{line}");
             assert_eq!(node.is_witness(), !options.is_empty());
         }
     }

@@ -106,6 +106,11 @@ impl Cluster {
         if arguments.sealed && key::file().is_none() {
             children.seal(arguments)?;
         }
+        #[cfg(feature = "http")]
+        if let Some(address) = arguments.http.address() {
+            // Refuse it before any node starts.
+            arguments.http.settings("--http", address, None, 1)?;
+        }
         let nodes = start_nodes(arguments, &children)?;
         Self::new(nodes, arguments, &children)
     }

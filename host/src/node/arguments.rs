@@ -9,26 +9,33 @@ mod storage;
 mod witness;
 
 use std::io;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 use coracle::{NodeId, Timing};
+#[cfg(feature = "http")]
+use coracle_http::Gateway;
 use coracle_server::address::listen_address;
-use coracle_server::internal::Roster;
 use coracle_server::internal::address::address_like;
 use coracle_server::internal::limits::MAX_NODES;
+use coracle_server::internal::{Roster, ServerInternals};
 use coracle_server::{Server, ThreadMachine, Witness};
 use num_bigint::BigInt;
 
 use crate::faults::FaultArguments;
+use crate::node::choices;
 #[cfg(feature = "http")]
 use crate::node::http::HttpArguments;
 use crate::settings::config_file::ConfigFile;
 use crate::settings::config_file::options::HOMEWORK;
+use crate::settings::key;
 use crate::settings::machines::fits;
 use crate::settings::node_list::{Config, parse_number};
+use crate::settings::variables::{MEMORY, PLAIN, Variables, is_enabled};
 use crate::text::commands;
+use crate::text::print::complain;
 use crate::text::timing::TimingArguments;
 #[cfg(feature = "http")]
 use integer::IntegerArguments;
@@ -71,6 +78,13 @@ pub struct NodeArguments {
     /// Run as a service: ignore standard input, and stop on a signal
     #[arg(long, conflicts_with_all = ["controlled", "counted"])]
     no_console: bool,
+    /// Run without a key on any address, so that anyone who reaches the node controls its cluster.
+    /// With a key, it has no effect [default: CORACLE_PLAIN]
+    #[arg(long)]
+    plain: bool,
+    /// Check the options and the files that they name, and exit without starting the node
+    #[arg(long)]
+    pub check: bool,
     /// Membership.
     #[command(flatten)]
     joining: JoiningArguments,
@@ -155,15 +169,83 @@ impl NodeArguments {
         self.timing.timing()
     }
 
-    /// Checks the node's addresses and the files of its listeners, without binding a port.
-    pub fn check_addresses(&self) -> Vec<io::Result<()>> {
-        let own = self.listen.as_deref().into_iter().chain(self.joining.advertised());
-        let results = own.map(|address| listen_address(address).map(drop));
+    /// Takes the requests that the environment makes. The homework's flags ask for memory too, since
+    /// that exercise forbids storage.
+    ///
+    /// # Errors
+    /// If a variable is invalid.
+    pub fn read_variables(&mut self, variables: Variables<'_>) -> io::Result<()> {
+        self.plain |= is_enabled(PLAIN, variables)?;
+        self.storage.memory |= is_enabled(MEMORY, variables)? || self.port.is_some();
         #[cfg(feature = "http")]
-        let results = results.chain([self.http.check()]);
+        self.http.read_variables(variables)?;
+        Ok(())
+    }
+
+    /// Refuses a node at this address that lacks a directory or a key. Without an address, only the
+    /// directory is checked.
+    ///
+    /// # Errors
+    /// They name both ways on.
+    pub fn check_choices(&self, listen: Option<SocketAddr>) -> io::Result<()> {
+        // The state machine does not matter.
+        let mut server = self.secure(self.storage.apply(Server::witness(), || Witness));
+        // Every machine with a file gets --join, so that shows no wish to join a plain cluster.
+        if self.file.is_none() {
+            server = self.joining.apply(server);
+        }
+        server.check_choices(listen).map_err(|error| choices::explain(error, self.file.is_some()))
+    }
+
+    /// Refuses a listener that lacks tokens or TLS. One whose name does not resolve yet is checked when
+    /// it starts.
+    ///
+    /// # Errors
+    /// They name both ways on.
+    #[cfg(feature = "http")]
+    pub fn check_exposure(&self) -> io::Result<()> {
+        self.listener_settings().try_for_each(|settings| match settings {
+            Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => Ok(()),
+            settings => settings.map(drop),
+        })
+    }
+
+    /// Checks what a start needs, without binding a port. A name that does not resolve yet is only a
+    /// warning, since the node waits for it.
+    ///
+    /// # Errors
+    /// Why the node would not start.
+    pub fn check_start(&self) -> io::Result<()> {
+        self.check_choices(None)?;
+        let results = [self.checked_roster().map(drop)].into_iter();
+        let results =
+            results.chain(self.joining.advertised().map(|it| listen_address(it).map(drop)));
+        #[cfg(feature = "http")]
+        let results = results.chain(self.listener_settings().map(|it| Gateway::check(&it?)));
+        for error in results.filter_map(Result::err) {
+            if error.kind() != io::ErrorKind::AddrNotAvailable {
+                return Err(error);
+            }
+            complain(format_args!("warning: {error}"));
+        }
+        Ok(())
+    }
+
+    #[cfg(feature = "http")]
+    fn listener_settings(&self) -> impl Iterator<Item = io::Result<coracle_http::Settings>> {
+        let listeners = self.http.address().map(|it| ("--http", it)).into_iter();
         #[cfg(feature = "etcd")]
-        let results = results.chain([self.etcd.check(&self.http)]);
-        results.collect()
+        let listeners = listeners.chain(self.etcd.address().map(|it| ("--etcd", it)));
+        listeners.map(|(flag, address)| self.http.settings(flag, address, None, 1))
+    }
+
+    /// Applies this process's keys, or the request to run without.
+    pub fn secure<M: ThreadMachine>(&self, server: Server<M>) -> Server<M> {
+        match key::keys() {
+            Some(keys) => server.keys(keys.clone()),
+            None if self.plain => server.plain(),
+            None => server,
+        }
     }
 
     /// Whether the node votes without data.
@@ -203,11 +285,6 @@ impl NodeArguments {
     /// How long its own commands and reads may wait for a majority.
     pub const fn patience(&self) -> Duration {
         if self.integer_port().is_some() { HTTP_COMMAND_LIMIT } else { Duration::MAX }
-    }
-
-    /// Whether the node stores its state.
-    pub const fn is_durable(&self) -> bool {
-        self.storage.is_durable()
     }
 
     /// The directory in which the node stores its state.
@@ -267,11 +344,17 @@ impl NodeArguments {
         Ok(self.listen.clone().or(self.listed()?.map(|(_, listed, _)| listed)))
     }
 
-    /// Resolves the nodes of the cluster.
+    /// Resolves the nodes of the cluster, and checks that this one may listen at its address.
     ///
     /// # Errors
-    /// If the file is unusable, or an address does not resolve.
-    pub fn roster(&self) -> io::Result<Roster> {
+    /// If the file is unusable, an address does not resolve, or the node lacks a key.
+    pub fn checked_roster(&self) -> io::Result<Roster> {
+        let roster = self.roster()?;
+        self.check_choices(Some(roster.listen)).map(|()| roster)
+    }
+
+    /// Resolves the nodes of the cluster.
+    fn roster(&self) -> io::Result<Roster> {
         if let Some((number, listed, others)) = self.listed()? {
             return Roster::look_up(number, self.listen.as_ref().unwrap_or(&listed), &others);
         }
@@ -466,6 +549,7 @@ mod tests {
             ("-m 8001 -o 8002 --sessions 0", ErrorKind::ValueValidation),
             ("-m 8001 -o 8002 --sessions 5001", ErrorKind::ValueValidation),
             ("-m 8001 -o 8002 --first-start", ErrorKind::MissingRequiredArgument),
+            ("--id 1 --listen a:1 --data-dir d --memory", ErrorKind::ArgumentConflict),
             ("-m 8001 -o 8002 --no-console --controlled", ErrorKind::ArgumentConflict),
             (
                 "--id 1 --listen a:1 --data-dir d --first-start --join b:2",

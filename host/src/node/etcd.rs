@@ -7,14 +7,14 @@ use std::time::Duration;
 use clap::Args;
 use coracle::Timing;
 use coracle_etcd::Options;
-use coracle_http::{Gateway, Settings};
+use coracle_http::Settings;
 use coracle_server::internal::{Roster, StepsInternals, duration};
 use coracle_store::Store;
 use log::warn;
 
 use super::NodeArguments;
 use super::late::Listener;
-use crate::node::http::{HttpArguments, LISTENERS, ending_with_the_node};
+use crate::node::http::{LISTENERS, ending_with_the_node};
 use crate::os;
 
 /// The address of etcd's API.
@@ -51,12 +51,9 @@ impl EtcdArguments {
         if self.etcd_large { coracle_etcd::COMMAND_BYTES } else { 0 }
     }
 
-    /// Checks the address and the files that the API needs, without binding the port.
-    ///
-    /// # Errors
-    /// As for `--http`.
-    pub fn check(&self, http: &HttpArguments) -> io::Result<()> {
-        self.etcd.iter().try_for_each(|it| Gateway::check(&http.settings("--etcd", it, None, 1)?))
+    /// The value of `--etcd`.
+    pub fn address(&self) -> Option<&str> {
+        self.etcd.as_deref()
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use clap::{ArgGroup, Args};
 use coracle::Server;
-use coracle_http::internal::Ending;
+use coracle_http::internal::{Ending, Lack};
 use coracle_http::{Backend, Certificate, Gateway, Settings, Tokens};
 use coracle_server::Session;
 use coracle_server::address::listen_address;
@@ -16,6 +16,7 @@ use coracle_server::internal::{Counted, Staleness, Traffic};
 
 use crate::settings::key;
 use crate::settings::servers::look_up_one;
+use crate::settings::variables::{HTTP_PLAIN, Variables, is_enabled};
 use crate::system::platform;
 
 /// The gateway's address and access control.
@@ -35,6 +36,10 @@ pub struct HttpArguments {
     /// Private key for --http-cert
     #[arg(long, value_name = "FILE", requires_all = [LISTENERS, "http_cert"])]
     http_key: Option<PathBuf>,
+    /// Serve HTTP and etcd's API without a certificate on any address, so that tokens cross the network
+    /// in the clear [default: CORACLE_HTTP_PLAIN]
+    #[arg(long)]
+    http_plain: bool,
     /// Accept a client certificate from an authority in this file in place of a token; see
     /// `coracle certificates`
     #[arg(long, value_name = "FILE", requires = "http_cert")]
@@ -50,19 +55,24 @@ impl HttpArguments {
         self.http.is_some()
     }
 
-    /// Checks what [`start`](Self::start) needs, short of binding the port.
+    /// The value of `--http`.
+    pub fn address(&self) -> Option<&str> {
+        self.http.as_deref()
+    }
+
+    /// Takes the request for plain text that the environment makes.
     ///
     /// # Errors
-    /// As for `start`.
-    pub fn check(&self) -> io::Result<()> {
-        self.http.iter().try_for_each(|it| Gateway::check(&self.settings("--http", it, None, 1)?))
+    /// If its variable is invalid.
+    pub fn read_variables(&mut self, variables: Variables<'_>) -> io::Result<()> {
+        self.http_plain |= is_enabled(HTTP_PLAIN, variables)?;
+        Ok(())
     }
 
     /// Starts the gateway if `--http` was given. It runs until it is dropped.
     ///
     /// # Errors
-    /// If the address cannot be bound, a file is unusable, or other machines could connect without
-    /// a token.
+    /// If the address cannot be bound, a file is unusable, or the listener lacks tokens or TLS.
     pub fn start(
         &self,
         staleness: Option<Staleness>,
@@ -77,7 +87,7 @@ impl HttpArguments {
     /// The settings of the listener that `flag` asks for, which is one of `listeners`.
     ///
     /// # Errors
-    /// If the address is unusable, or other machines could connect without a token.
+    /// If the address is unusable, or it is off loopback and lacks tokens or TLS.
     pub fn settings(
         &self,
         flag: &str,
@@ -96,21 +106,27 @@ impl HttpArguments {
             (None, None) => Tokens::None,
         };
         settings.client_authorities.clone_from(&self.http_client_ca);
-        if settings.lack_a_token() {
-            return Err(io::Error::other(format!(
-                "{flag} {address}: other machines could change the cluster through it. Name a file with a token, \
-                 --http-token-file FILE, or the cluster's key, --key-file FILE; or listen on this machine only, \
-                 as at 127.0.0.1:{}",
-                settings.listen.port()
-            )));
-        }
+        settings.plain = self.http_plain;
         settings.staleness = staleness;
         settings.hosts.clone_from(&self.http_host);
         if let (Some(chain), Some(key)) = (&self.http_cert, &self.http_key) {
             settings.certificate = Some(Certificate { chain: chain.clone(), key: key.clone() });
         }
         settings.connections = settings.connections.min(connection_limit(open_files()) / listeners);
-        Ok(settings)
+        let why = match settings.check_exposure() {
+            Ok(()) => return Ok(settings),
+            Err(Lack::Token) => format!(
+                "other machines could change the cluster through it. Name a file with a token, \
+                 --http-token-file FILE, or the cluster's key, --key-file FILE; or listen on this machine only, \
+                 as at 127.0.0.1:{}",
+                settings.listen.port()
+            ),
+            Err(Lack::Tls) => format!(
+                "without TLS, tokens would cross the network in the clear: add --http-cert and --http-key \
+                 from `coracle certificates`, or on a trusted network --http-plain (or {HTTP_PLAIN}=1)"
+            ),
+        };
+        Err(io::Error::other(format!("{flag} {address}: {why}")))
     }
 }
 

@@ -174,8 +174,8 @@ Stop all nodes of the old cluster. Then start this node, at any address:
   \
          coracle node --no-console --id {id} --listen HOST:PORT --data-dir {}{key}{limits}
 \
-         Start the other nodes with new directories and --join HOST:PORT. If the old cluster had a \
-         key, give every node --key-file.",
+         Start the other nodes with new directories and --join HOST:PORT. Unless they listen on \
+         loopback, give every node --key-file.",
         directory.display()
     )
     .map_err(io::Error::other)?;

@@ -12,6 +12,7 @@ use data_encoding::HEXLOWER;
 
 use crate::os::sync::OnceLock;
 use crate::os::{self, env};
+use crate::settings::variables;
 use crate::system::platform;
 
 /// Loads this process's keys from `file`, or from the file named in the environment.
@@ -30,7 +31,8 @@ pub fn take(file: Option<PathBuf>, allow_readable: bool) -> io::Result<()> {
 /// # Errors
 /// If its variable is invalid.
 pub fn set_readable(is_allowed: bool) -> io::Result<()> {
-    let _first = ALLOWS_READABLE.set(is_allowed || is_enabled(READABLE_VARIABLE)?);
+    let _first = ALLOWS_READABLE
+        .set(is_allowed || variables::is_enabled(READABLE_VARIABLE, &variables::own)?);
     Ok(())
 }
 
@@ -63,15 +65,6 @@ pub fn open_default(file: &Path) -> io::Result<Keyring> {
 /// Whether files with secrets may be readable by all users.
 pub fn allows_readable_secrets() -> bool {
     ALLOWS_READABLE.get() == Some(&true)
-}
-
-fn is_enabled(variable: &str) -> io::Result<bool> {
-    let value = env::var_os(variable).unwrap_or_default();
-    match value.to_string_lossy().trim().to_ascii_lowercase().as_str() {
-        "1" | "true" | "yes" | "on" => Ok(true),
-        "" | "0" | "false" | "no" | "off" => Ok(false),
-        _ => Err(io::Error::other(format!("{variable} is {value:?}: set it to 1 or 0"))),
-    }
 }
 
 fn load(file: PathBuf) -> io::Result<()> {

@@ -1,7 +1,8 @@
 //! `coracle config check`: validates the configuration file without contacting the cluster.
 
+use std::ffi::OsString;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Parser as _, Subcommand};
@@ -9,14 +10,18 @@ use coracle::Key;
 use coracle_server::address::listen_address;
 
 use super::own_node;
-use super::unit::access;
+use super::unit::launch::Launch;
+use super::unit::{UNIT, access};
 use crate::cli::{Action, Cli};
+use crate::os::env;
+use crate::os::process::Command;
 use crate::settings::config_file::options::node_words;
 use crate::settings::config_file::{self, ConfigFile, Machine, reach};
-use crate::settings::key;
 use crate::settings::machines::cache;
+use crate::settings::{key, variables};
 use crate::system::files;
 use crate::system::platform;
+use crate::system::systemd::Systemd;
 use crate::text::print::{complain, failed, give};
 
 /// Arguments of `coracle config`.
@@ -30,19 +35,28 @@ pub struct ConfigArguments {
 enum ConfigAction {
     /// Validate the configuration file and its key, and show what it means
     ///
-    /// It also compares the file with the data directory, and with the node's systemd unit.
-    /// Changes nothing, and does not contact the cluster.
+    /// It also compares the file with the data directory, and with the node's systemd unit, whose
+    /// environment counts. Changes nothing, and does not contact the cluster.
     ///
     /// Exit status: 0 if the file is valid, even with warnings; 1 if it is not.
     Check {
         /// File to check [default: the one that other commands read]
         file: Option<PathBuf>,
+        /// Check instead that this program would start as the node of a systemd unit
+        #[arg(long, value_name = "UNIT", conflicts_with = "file")]
+        unit: Option<String>,
     },
 }
 
 /// Checks the file, and prints a summary.
 pub fn run(arguments: &ConfigArguments) -> ExitCode {
-    let ConfigAction::Check { file } = &arguments.action;
+    let ConfigAction::Check { file, unit } = &arguments.action;
+    if let Some(unit) = unit {
+        return match check_unit(unit) {
+            Ok(()) => give(&format!("{unit} is valid")),
+            Err(why) => failed(format_args!("error: {unit}: {why}")),
+        };
+    }
     let file = match file {
         Some(path) => ConfigFile::read(path),
         None => config_file::require().cloned(),
@@ -53,6 +67,30 @@ pub fn run(arguments: &ConfigArguments) -> ExitCode {
         Ok(summary) => give(&summary),
         Err(why) => failed(format_args!("error: {why}")),
     }
+}
+
+/// Runs `node --check` with the command line and the environment of a unit.
+fn check_unit(unit: &str) -> io::Result<()> {
+    let launch =
+        Launch::of(unit)?.ok_or_else(|| io::Error::other("systemd has no such service"))?;
+    // Another program, such as `taskset`, may come first.
+    let program = launch.words.iter().position(|word| Path::new(word).ends_with("coracle"));
+    let program =
+        program.ok_or_else(|| io::Error::other("its command line does not name coracle"))?;
+    let mut node = Command::new(env::current_exe()?);
+    for name in [variables::PLAIN, variables::MEMORY, variables::HTTP_PLAIN, key::VARIABLE] {
+        node.env_remove(name);
+    }
+    let ended = node
+        .args(&launch.words[program + 1..])
+        .arg("--check")
+        .envs(&launch.environment)
+        .output()?;
+    let said = String::from_utf8_lossy(&ended.stderr);
+    ended
+        .status
+        .success()
+        .ok_or_else(|| io::Error::other(format!("its node would not start:\n{}", said.trim_end())))
 }
 
 /// Validates a file and its key, and returns a summary.
@@ -73,17 +111,13 @@ pub(super) fn check(file: &ConfigFile) -> io::Result<String> {
         lines.push(format!("machine  {}", own.name));
         lines.push(format!("node     coracle node {}", words.join(" ")));
     }
-    match &file.key_file {
-        Some(path) => {
-            let keys = key::open_default(path)?.keys();
-            if file.own().is_some() {
-                Key::check_all(&keys, true)
-                    .map_err(|why| io::Error::other(format!("{}: {why}", path.display())))?;
-            }
-            lines.push(format!("key      {}", path.display()));
+    if let Some(path) = &file.key_file {
+        let keys = key::open_default(path)?.keys();
+        if file.own().is_some() {
+            Key::check_all(&keys, true)
+                .map_err(|why| io::Error::other(format!("{}: {why}", path.display())))?;
         }
-        None if key::keys().is_some() => {}
-        None => complain("warning: there is no `key-file`, so traffic is not sealed"),
+        lines.push(format!("key      {}", path.display()));
     }
     for Machine { name, id, address, witness, .. } in file.machines() {
         let kind = if witness { "witness" } else { "server " };
@@ -107,8 +141,6 @@ pub(super) fn check(file: &ConfigFile) -> io::Result<String> {
 /// root can try that.
 #[cfg(linux)]
 fn check_readable(file: &ConfigFile) -> io::Result<()> {
-    use std::path::Path;
-
     use crate::system::systemd::SYSTEM_FILE;
     use nix::unistd::{User, getgrouplist};
     use rustix::fs::{Access, access};
@@ -159,7 +191,7 @@ fn check_readable(_: &ConfigFile) -> io::Result<()> {
     Ok(())
 }
 
-/// Checks that the node's options go together, and returns them.
+/// Checks that the node would start with its options, and returns them.
 fn check_node(file: &ConfigFile) -> io::Result<Vec<String>> {
     let fail = |why: &str| io::Error::other(format!("{}: [node]: {why}", file.path.display()));
     let words = node_words(file, |_| None)?;
@@ -169,16 +201,20 @@ fn check_node(file: &ConfigFile) -> io::Result<Vec<String>> {
         let reason = text.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
         fail(&reason.split_whitespace().collect::<Vec<_>>().join(" "))
     })?;
-    if let Action::Node(node) = cli.action {
+    if let Action::Node(mut node) = cli.action {
         node.check().map_err(|why| fail(&why))?;
-        file.key_file.as_deref().map_or(Ok(()), key::take_default)?;
-        for error in node.check_addresses().into_iter().filter_map(Result::err) {
-            // The node waits for a name that does not resolve yet.
-            if error.kind() != io::ErrorKind::AddrNotAvailable {
-                return Err(fail(&error.to_string()));
-            }
-            complain(format_args!("warning: {error}"));
-        }
+        // A unit has an environment of its own. It may not be installed yet.
+        let launch = Systemd::find(&file.path).and_then(|_| Launch::of(UNIT).ok()?);
+        let variables = |name: &str| match &launch {
+            Some(launch) => launch.environment.get(name).map(OsString::from),
+            None => variables::own(name),
+        };
+        node.read_variables(&variables)?;
+        // The process ends soon.
+        node.file = Some(Box::leak(Box::new(file.clone())));
+        let named = variables(key::VARIABLE).filter(|it| !it.is_empty()).map(PathBuf::from);
+        file.key_file.clone().or(named).as_deref().map_or(Ok(()), key::take_default)?;
+        node.check_start().map_err(|error| fail(&error.to_string()))?;
     }
     Ok(words)
 }

@@ -178,7 +178,8 @@ pub(super) fn run_alone(
     let node = node.advertise(bound.address.to_string());
     // As in `coracle node`: checking a snapshot would take as much memory again.
     let node = node.trust_snapshots();
-    let node = keys.into_iter().fold(node, |node, keys| node.keys(keys.clone()));
+    // Only `--from-config` may have no key, and it has checked that the file's node may run without.
+    let node = keys.into_iter().fold(node.plain(), |node, keys| node.keys(keys.clone()));
     let node = if is_first_start { node.first_start() } else { node };
     let mut steps = os::open_member(node, bound.socket, None::<SharedFaults>)?;
     let mut client = Client::new(os::session(&[server(from_here(listen))], keys)?);

@@ -1,6 +1,7 @@
 //! Starts the node as a systemd unit, and waits until it is a member.
 
 pub mod access;
+pub mod launch;
 
 use std::path::Path;
 use std::time::Duration;
@@ -247,7 +248,8 @@ fn stopped(file: &ConfigFile) -> io::Error {
     ))
 }
 
-const UNIT: &str = "coracle.service";
+/// The unit of a machine that has a configuration file.
+pub const UNIT: &str = "coracle.service";
 const PACKAGED: &str = "/usr/lib/systemd/system/coracle.service";
 const TEXT: &str = include_str!("../../package/coracle.service");
 /// The first of the unit's last lines, which confine the node.

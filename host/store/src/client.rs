@@ -39,12 +39,12 @@ pub use watch::Watch;
 ///
 /// ```no_run
 /// use coracle_server::address::server;
-/// use coracle_server::Session;
+/// use coracle_server::{Keyring, Session};
 /// use coracle_store::{Change, Client, StoreError};
 ///
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let servers = ["10.0.0.1:9000".parse()?, "10.0.0.2:9000".parse()?].map(server);
-/// let mut client = Client::new(Session::new(&servers)?);
+/// let mut client = Client::new(Session::sealed(&servers, &Keyring::open("client.key")?)?);
 ///
 /// client.change(&Change::new().set("colour", "red"))?;
 /// let Some(found) = client.read("colour")? else { return Ok(()) };

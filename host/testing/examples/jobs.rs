@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::error::Error;
 
-use coracle_server::{Remote, Server, Service};
+use coracle_server::{Keyring, Remote, Server, Service};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -32,6 +32,7 @@ impl Service for Jobs {
 }
 
 const MEMBERS: &str = "1=127.0.0.1:7001,2=127.0.0.1:7002,3=127.0.0.1:7003";
+const KEY: &str = "cluster.key";
 
 fn main() -> Result<(), Box<dyn Error>> {
     env_logger::init_from_env(env_logger::Env::new().default_filter_or("info"));
@@ -43,19 +44,20 @@ fn main() -> Result<(), Box<dyn Error>> {
         ["take"] => Command::Take,
         _ => return Err("usage: jobs serve ID | join ID ADDRESS | push JOB | take".into()),
     };
-    println!("{:?}", Remote::<Jobs>::connect(MEMBERS)?.command(command).wait()?);
+    let jobs = Remote::<Jobs>::sealed(MEMBERS, &Keyring::open(KEY)?)?;
+    println!("{:?}", jobs.command(command).wait()?);
     Ok(())
 }
 
 fn serve(id: u32) -> Result<(), Box<dyn Error>> {
     let server = Server::service(Jobs::default()).id(id).members(MEMBERS);
-    server.data_dir(format!("data/{id}")).start()?.wait()?;
+    server.keys(Keyring::open(KEY)?).data_dir(format!("data/{id}")).start()?.wait()?;
     Ok(())
 }
 
 fn join(id: u32, address: &str) -> Result<(), Box<dyn Error>> {
     let server = Server::service(Jobs::default()).id(id).listen(address).join(MEMBERS, true);
-    server.data_dir(format!("data/{id}")).start()?.wait()?;
+    server.keys(Keyring::open(KEY)?).data_dir(format!("data/{id}")).start()?.wait()?;
     Ok(())
 }
 

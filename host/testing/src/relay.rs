@@ -42,7 +42,7 @@ use tap::Tap;
 /// let mut members = Vec::new();
 /// for id in 1..=3 {
 ///     let server = Server::service(Stock::default()).id(id).members(relay.members());
-///     let server = server.listen(relay.listen_address(id).to_string());
+///     let server = server.memory().listen(relay.listen_address(id).to_string());
 ///     members.push(server.advertise(relay.address(id).to_string()).start()?);
 /// }
 /// relay.set_faults(Faults::new().loss(0.1));

@@ -185,7 +185,7 @@ fn a_timeout_behind_a_dead_link_does_not_blame_only_a_key() {
 fn members_that_advertise_their_listening_addresses_fail_the_test() {
     let relay = Relay::start(3).unwrap();
     let members = [1, 2, 3].map(|id| {
-        let server = Server::service(Letters::default()).id(id).members(relay.members());
+        let server = Server::service(Letters::default()).id(id).members(relay.members()).memory();
         server.listen(relay.listen_address(id).to_string()).patience(PATIENCE).start().unwrap()
     });
     members[0].command("a".into()).wait().unwrap();

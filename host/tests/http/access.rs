@@ -141,7 +141,7 @@ fn every_line_of_the_page_does_what_it_says() {
     let ports = free_ports::<3>().map(|port| port.to_string());
     let [udp, web, tls] = &ports;
     let page = page.replace("10.0.0.1:9000", &format!("127.0.0.1:{udp}"));
-    let page = page.replace("10.0.0.1:8080", &format!("127.0.0.1:{web}"));
+    let page = page.replace("127.0.0.1:8080", &format!("127.0.0.1:{web}"));
     let page = page.replace("10.0.0.1:8443", &format!("127.0.0.1:{tls}"));
     let page = page.replace("node1.example:8443", &format!("localhost:{tls}"));
     let lines = page.split("```sh\n").skip(1).map(|block| block.split("```").next().unwrap());

@@ -41,6 +41,11 @@ impl Process {
         Self::spawn(CORACLE, arguments, environment, Stdio::piped()).collect_lines()
     }
 
+    /// Starts `coracle` as a user does, without the kit's [choices](CHOICES).
+    pub fn start_as_typed<A: AsRef<str>>(arguments: &[A]) -> Self {
+        Self::start_in(arguments, &CHOICES.map(|name| (name, "")))
+    }
+
     /// Starts another program.
     pub fn start_program<A: AsRef<str>>(program: &str, arguments: &[A]) -> Self {
         Self::spawn(program, arguments, &[], Stdio::piped()).collect_lines()
@@ -79,12 +84,15 @@ impl Process {
         errors: Stdio,
     ) -> Self {
         let temporary = TempDir::new().unwrap();
+        let is_named = |word: &A| word.as_ref().contains("--id") || word.as_ref() == "--config";
+        let choice = if arguments.iter().any(is_named) { "1" } else { "" };
         let mut child = command(program)
             .args(arguments.iter().map(AsRef::as_ref))
             .env_remove("RUST_LOG")
             .env_remove("CORACLE_SERVERS")
             .env("CORACLE_CONFIG", "")
             .env("TMPDIR", temporary.path())
+            .envs(CHOICES.map(|name| (name, choice)))
             .envs(environment.iter().copied())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -282,3 +290,7 @@ pub fn measured(arguments: &[&str]) -> Value {
     assert_eq!(bench.rest(), "");
     serde_json::from_str(&line).unwrap()
 }
+
+/// A node that a test names by `--id` or `--config` needs no directory and no key. All others must
+/// start as they are.
+const CHOICES: [&str; 2] = ["CORACLE_MEMORY", "CORACLE_PLAIN"];

@@ -146,7 +146,7 @@ fn an_address_behind_nat_is_written_once_and_advertised() {
         let machines = format!("[machines]\na = {{ id = 1, address = '{own}' }}");
         a.folder.write(
             "coracle.toml",
-            &format!("version = 1\nname = 'a'\n[node]\n{options}\n{machines}"),
+            &format!("version = 1\nname = 'a'\n[node]\nplain = true\n{options}\n{machines}"),
         );
         a.run(&["config", "check"], "")
     };
@@ -167,7 +167,8 @@ fn an_address_behind_nat_is_written_once_and_advertised() {
 fn a_listener_that_others_cannot_reach_is_reported() {
     let mut a = Machine::new("a");
     succeeded(a.set_up(&["init"], ""));
-    let text = a.read("coracle.toml").replace("[node]\n", "[node]\nhttp = '192.0.2.77:8080'\n");
+    let settings = "[node]\nhttp = '192.0.2.77:8080'\nhttp-plain = true\n";
+    let text = a.read("coracle.toml").replace("[node]\n", settings);
     a.folder.write("coracle.toml", &text);
     let missing = "`http` cannot be served at 192.0.2.77:8080: this machine does not have";
     assert!(a.run(&["config", "check"], "").errors.contains(missing));

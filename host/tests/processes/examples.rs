@@ -253,8 +253,8 @@ fn the_three_durable_nodes_of_the_page_for_operators_serve_as_shown() {
         let own = format!("{}/{id}", folder.path());
         page = page.replacen("/var/lib/coracle\n", &format!("{own}\n"), 1);
     }
-    let steps = steps(&page);
-    assert_eq!(steps.len(), 5, "{steps:#?}");
+    let steps = steps(&page.replace("cluster.key", &folder.join("cluster.key")));
+    assert_eq!(steps.len(), 6, "{steps:#?}");
     run(&steps);
 }
 
@@ -319,7 +319,7 @@ pub fn run(steps: &[Step]) {
         if step.is_command {
             let words: Vec<&str> = step.typed.split_whitespace().collect();
             assert_eq!(words.first(), Some(&"coracle"));
-            terminals.insert(step.terminal.clone(), Process::start(&words[1..]));
+            terminals.insert(step.terminal.clone(), Process::start_as_typed(&words[1..]));
         } else {
             terminals.get_mut(&step.terminal).expect("it runs").send(&step.typed);
         }

@@ -9,6 +9,7 @@ mod backup;
 mod bench;
 #[cfg(feature = "zeromq")]
 mod broker;
+mod choices;
 mod client;
 mod cluster;
 mod containers;

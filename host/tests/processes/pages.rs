@@ -8,7 +8,8 @@ use std::process::Command;
 use crate::examples::{pages_in, run as run_steps, shape, steps, with_ports};
 use crate::kit::pages::page;
 use crate::kit::{
-    CORACLE, Cluster, Ended, Folder, Process, Signal, base_port, eventually, free_ports, run,
+    CORACLE, Cluster, Ended, Folder, Process, STEADY, Signal, base_port, eventually, free_ports,
+    run,
 };
 
 /// The pages with commands, all of which some test runs.
@@ -236,17 +237,27 @@ fn a_cluster_starts_by_the_line_of_the_pages_and_says_what_is_shown() {
 struct Machines {
     addresses: [String; 3],
     folder: Folder,
+    /// The file that the page calls `cluster.key`. It is `plain` until [`sealed`](Self::sealed).
+    key: String,
 }
 
 impl Machines {
     fn new(name: &str) -> Self {
         let addresses = free_ports::<3>().map(|port| format!("127.0.0.1:{port}"));
-        Self { addresses, folder: Folder::new(name) }
+        let folder = Folder::new(name);
+        Self { addresses, key: folder.write("cluster.key", "plain"), folder }
+    }
+
+    fn sealed(name: &str) -> Self {
+        let machines = Self::new(name);
+        machines.folder.write("cluster.key", &run(&["key", "new"]).success());
+        machines
     }
 
     /// The command with addresses and directories of this test in place of these.
     fn here(&self, command: &str, addresses: &[&str], folder: &str) -> String {
         let command = command.replace(folder, &format!("{}/", self.folder.path()));
+        let command = command.replace("/etc/coracle/", "").replace("cluster.key", &self.key);
         let both = addresses.iter().zip(&self.addresses);
         both.fold(command, |command, (there, here)| command.replace(there, here))
     }
@@ -258,15 +269,15 @@ impl Machines {
             .replace(&format!("--peer {id}={own}"), &format!("--peer 1={first}"))
             .replace(&format!("--id 1 --listen {first}"), &format!("--id {id} --listen {own}"))
             .replace(&self.folder.join("1"), &format!("{}/{id}", self.folder.path()));
-        Process::start(&arguments(&command))
+        Process::start_as_typed(&arguments(&command))
     }
 
     /// Runs a client command against one node.
     #[track_caller]
     fn done(&self, id: usize, words: &[&str]) -> String {
+        let to = ["--key-file", &self.key, "--servers", &self.addresses[id - 1]];
         let Ended { code, output, errors } =
-            run(&[&["client", "--timeout", "20s", "--servers", &self.addresses[id - 1]], words]
-                .concat());
+            run(&[&["client", "--timeout", "20s"], &to[..], words].concat());
         assert_eq!(code, Some(0), "{errors}");
         output
     }
@@ -277,7 +288,7 @@ fn the_durable_nodes_of_the_page_for_operators_serve() {
     let [service] = commands("operate/by-hand.md#run-as-a-service");
     let [first_start] = commands("operate/by-hand.md#the-first-start");
     let there = ["10.0.0.1:9000", "10.0.0.2:9000", "10.0.0.3:9000"];
-    let machines = Machines::new("operating-service");
+    let machines = Machines::sealed("operating-service");
     let service = machines.here(&service.command, &there, "/var/lib/coracle/");
     let mut nodes = [1, 2, 3].map(|id| machines.start(&service, id));
     machines.done(1, &["add", "5"]);
@@ -288,27 +299,53 @@ fn the_durable_nodes_of_the_page_for_operators_serve() {
     let _restarted = [1, 2, 3].map(|id| machines.start(&service, id));
     assert_eq!(machines.done(1, &["get"]), "5\n");
 
-    let machines = Machines::new("operating-first-start");
+    let machines = Machines::sealed("operating-first-start");
     let first_start = machines.here(&first_start.command, &there, "/var/lib/coracle/");
     let _majority = [1, 2].map(|id| machines.start(&first_start, id));
     machines.done(1, &["add", "5"]);
 }
 
+/// The other tests move the pages' nodes to loopback, where they would need no key and no certificate.
 #[test]
-fn nodes_with_the_key_of_the_page_serve_those_that_have_it() {
-    let [new, node] = commands("operate/by-hand.md#use-a-key");
-    let there = ["10.0.0.1:9000", "10.0.0.2:9000", "10.0.0.3:9000"];
-    let machines = Machines::new("security-page");
-    let key = machines.folder.join("cluster.key");
-    let new = new.command.replace("coracle key", &format!("{CORACLE} key"));
-    let made = Command::new("sh").args(["-c", &new.replace("cluster.key", &key)]).status();
-    assert!(made.unwrap().success());
-    let node =
-        machines.here(&node.command, &there, "/var/lib/coracle/").replace("cluster.key", &key);
-    let _nodes = [1, 2, 3].map(|id| machines.start(&node, id));
-    machines.done(1, &["--key-file", &key, "add", "5"]);
-    let without = run(&["client", "--timeout", "1s", "--servers", &machines.addresses[0], "get"]);
-    assert_eq!(without.code, Some(1), "{without:?}");
+#[cfg(feature = "etcd")]
+fn the_nodes_of_all_pages_would_start_at_their_own_addresses() {
+    let folder = Folder::new("as-shown");
+    let succeeds = |words: &[&str]| {
+        let mut command = Command::new(CORACLE);
+        let ended = command.args(words).current_dir(folder.path()).output().unwrap();
+        assert!(ended.status.success(), "{words:?}: {}", String::from_utf8_lossy(&ended.stderr));
+    };
+    folder.write("cluster.key", &run(&["key", "new"]).success());
+    for name in ["nodes.txt", "five.txt"] {
+        folder.write(
+            name,
+            "node0: localhost:1\nnode1: localhost:2\nnode2: localhost:3\nnode3: localhost:4",
+        );
+    }
+    succeeds(&["certificates", "pki", "--server", "node=10.0.0.1", "--server", "etcd=127.0.0.1"]);
+    let here = |text: &str| {
+        let text =
+            text.replace("fullchain.pem", "pki/node.crt").replace("privkey.pem", "pki/node.key");
+        text.replace("/etc/coracle/", "").replace("/var/lib/", "")
+    };
+    let commands = all_pages().into_iter().flat_map(|name| shown(&page(&name)));
+    let commands = commands.map(|it| here(it.command.trim_prefix("/usr/local/bin/")));
+    let nodes: Vec<_> = commands.filter(|it| it.starts_with("coracle node -")).collect();
+    assert!(nodes.len() > 30, "{nodes:#?}");
+    for node in nodes {
+        succeeds(&[&arguments(&node)[..], &["--check"]].concat());
+    }
+    for name in ["use/etcd.md", "use/patroni.md", "use/kubernetes.md", "operate/metrics.md"] {
+        let page = page(name);
+        let (settings, _) = page.split_once("```toml\n").unwrap().1.split_once("```").unwrap();
+        assert!(settings.contains("http-cert"), "{name}");
+        let file = format!(
+            "version = 1\nname = 'a'\nkey-file = 'cluster.key'\n[node]\n{}\n[machines]\n\
+             a = {{ id = 1, address = '10.0.0.1:9000' }}",
+            here(settings.trim_prefix("[node]"))
+        );
+        succeeds(&["config", "check", &folder.write("coracle.toml", &file)]);
+    }
 }
 
 #[test]
@@ -327,7 +364,7 @@ fn nodes_with_read_leases_serve() {
     }
 }
 
-/// As the page on nodes with flags says of a forgotten `--data-dir`.
+/// As the page on nodes with flags says under "From memory to a directory".
 #[test]
 fn nodes_that_store_nothing_get_directories_one_after_the_other() {
     // The option applies from each node's next start on.
@@ -347,9 +384,11 @@ fn nodes_that_store_nothing_get_directories_one_after_the_other() {
 #[test]
 fn a_cluster_is_backed_up_and_restored_by_the_steps_of_the_page() {
     let [backup, inspect, restore, node] = commands("operate/by-hand.md#back-up-and-restore");
-    let machines = Machines::new("backup-page");
-    let trio = Cluster::steady(&[]);
-    trio.done(&["add", "5"]);
+    let machines = Machines::sealed("backup-page");
+    let mut trio = Cluster::of(3).with(&[STEADY, &["--key-file", &machines.key]].concat());
+    trio.start_all();
+    let to = ["--key-file", &machines.key, "--servers", &trio.servers()];
+    run(&[&["client", "--timeout", "30s"], &to[..], &["add", "5"]].concat()).success();
     let file = machines.folder.join("store.backup");
     let [backup, inspect, restore, node] = [backup, inspect, restore, node].map(|it| {
         let command = it.command.replace("10.0.0.1:9000,10.0.0.2:9000", &trio.servers());

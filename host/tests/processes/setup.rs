@@ -54,11 +54,11 @@ fn config_check_refuses_what_the_node_would() {
             .unwrap();
         a.run(&["config", "check"], "")
     };
-    assert_eq!(check("http = \"0.0.0.0:8080\"").code, Some(0));
+    assert_eq!(check("http = \"0.0.0.0:8080\"\nhttp-plain = true").code, Some(0));
     for (option, named) in [
         ("http = 8080", "8080"),
         ("listen = 9000", "9000"),
-        ("http = \":8080\"\nhttp-token-file = \"absent\"", "absent"),
+        ("http = \":8080\"\nhttp-plain = true\nhttp-token-file = \"absent\"", "absent"),
         ("http = \":8080\"\nhttp-cert = \"absent\"\nhttp-key = \"absent\"", "absent"),
     ] {
         let ended = check(option);

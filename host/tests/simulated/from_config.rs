@@ -232,7 +232,7 @@ fn the_key_may_come_from_a_flag() {
     let start = |it: &mut Machine| it.node = Some(it.spawn(&["node", "--key-file", &key]));
     machines[1..].iter_mut().for_each(start);
     let ended = machines[0].run(&[INIT, &["--key-file", key.as_str()]].concat(), "");
-    assert!(ended.errors.contains("Created") && !ended.errors.contains("not sealed"), "{ended:?}");
+    assert!(ended.errors.contains("Created"), "{ended:?}");
     start(&mut machines[0]);
     for machine in &machines {
         assert!(eventually(

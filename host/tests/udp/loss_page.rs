@@ -30,6 +30,8 @@ macro_rules! without {
                     super::UdpCluster::processes(members, move |id, relay, directory| {
                         let whole = command(id, relay, directory);
                         let mut node = StdCommand::new(PROGRAM);
+                        // Otherwise a node without a directory would not start.
+                        node.env("CORACLE_MEMORY", "1");
                         node.args(
                             whole
                                 .get_args()

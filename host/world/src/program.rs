@@ -233,6 +233,8 @@ fn place<M: ThreadMachine>(
         Naming::Wildcard => format!("0.0.0.0:{PORT}"),
         Naming::Names | Naming::Debian => name(id),
     };
+    // Its directory and its keys take precedence.
+    let server = server.memory().plain();
     let mut server = server.id(id).listen(listen).timing(spec.timing).listen_before_forming();
     server = match &spec.entry {
         Entry::Forms { peers, is_first_start } => {

@@ -38,9 +38,9 @@ impl<M: ThreadMachine> Trio<M> {
     }
 }
 
-/// Gives a server the id `index + 1`, that port, and the other ports as peers.
+/// Gives a server the id `index + 1`, that port, and the other ports as peers. It needs no directory.
 pub fn placed<M: ThreadMachine>(server: Server<M>, ports: &[u16], index: usize) -> Server<M> {
-    (1..).zip(ports).fold(server, |server, (id, port)| {
+    (1..).zip(ports).fold(server.memory(), |server, (id, port)| {
         let address = loopback(*port).to_string();
         if *port == ports[index] { server.id(id).listen(address) } else { server.peer(id, address) }
     })

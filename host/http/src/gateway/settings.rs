@@ -20,6 +20,9 @@ pub struct Settings {
     pub hosts: Vec<String>,
     /// The TLS certificate. If there is one, only HTTPS is served.
     pub certificate: Option<Certificate>,
+    /// Allows plain text off loopback, if there is no certificate. Tokens then cross the network in
+    /// the clear.
+    pub plain: bool,
     /// A file with certificate authorities, which needs `certificate`. A client with a certificate
     /// from one of them needs no token, and all others do. The file is reloaded when it changes.
     pub client_authorities: Option<PathBuf>,
@@ -40,6 +43,7 @@ impl Settings {
             tokens: Tokens::None,
             hosts: Vec::new(),
             certificate: None,
+            plain: false,
             client_authorities: None,
             connections: MAX_CONNECTIONS,
             staleness: None,
@@ -52,14 +56,29 @@ impl Settings {
         self.listen.ip().to_canonical().is_loopback()
     }
 
-    /// Whether other machines could connect without a token or a certificate. Such a gateway
-    /// refuses to start.
-    #[must_use]
-    pub fn lack_a_token(&self) -> bool {
-        !self.are_local()
-            && matches!(self.tokens, Tokens::None)
-            && self.client_authorities.is_none()
+    /// Refuses a gateway that other machines could use without a credential, or whose credentials
+    /// they could read.
+    ///
+    /// # Errors
+    /// What it lacks.
+    pub fn check_exposure(&self) -> Result<(), Lack> {
+        if self.are_local() {
+            return Ok(());
+        }
+        let has_credential =
+            !matches!(self.tokens, Tokens::None) || self.client_authorities.is_some();
+        has_credential.ok_or(Lack::Token)?;
+        (self.certificate.is_some() || self.plain).ok_or(Lack::Tls)
     }
+}
+
+/// Why a gateway does not start off loopback.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lack {
+    /// It has neither tokens nor client authorities.
+    Token,
+    /// It has neither a certificate nor `plain`.
+    Tls,
 }
 
 /// The source of the accepted tokens.

@@ -206,3 +206,14 @@ fn beyond_this_machine_a_token_is_needed() {
     assert!(error.to_string().contains("needs a token"), "{error}");
     assert!(matches!(settings.tokens, Tokens::None));
 }
+
+#[test]
+fn beyond_this_machine_tls_or_plain_is_needed() {
+    let mut settings = Settings::new((Ipv4Addr::UNSPECIFIED, 0).into());
+    let keys = coracle_server::Keyring::new(&[coracle::Key::Member([7; 32])]);
+    settings.tokens = Tokens::Keys(keys);
+    let error = Gateway::serve(&settings, PATIENT, Router::new().into()).unwrap_err().to_string();
+    assert!(error.contains("`certificate`") && error.contains("`plain`"), "{error}");
+    settings.plain = true;
+    Gateway::serve(&settings, PATIENT, Router::new().into()).unwrap();
+}

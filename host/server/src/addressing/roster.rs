@@ -165,7 +165,8 @@ fn reachable(name: &str, listen: SocketAddr, others: &[Peer]) -> SocketAddr {
 
 /// Whether this is one specific address that other machines may reach.
 pub fn is_external(address: SocketAddr) -> bool {
-    !address.ip().is_loopback() && !address.ip().is_unspecified()
+    let ip = address.ip().to_canonical();
+    !ip.is_loopback() && !ip.is_unspecified()
 }
 
 /// Whether this name always resolves to the same address.

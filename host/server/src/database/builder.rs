@@ -17,7 +17,8 @@ use crate::service::{Replica, ServiceWorker, options};
 use crate::witness::Witness;
 
 /// Builds a member of a [`Database`]. It needs an [`id`](Self::id), a [`data_dir`](Self::data_dir), and
-/// either [`members`](Self::members), or [`join`](Self::join) with an address of its own.
+/// either [`members`](Self::members), or [`join`](Self::join) with an address of its own. Off loopback, it
+/// also needs [`keys`](Self::keys) or [`plain`](Self::plain).
 #[must_use = "a member runs once it is started"]
 pub struct Builder<D: Database> {
     server: Server<Replica<Commands<D>>>,
@@ -31,7 +32,8 @@ impl Server<Witness> {
     pub fn database<D: Database>(
         open: impl FnOnce(&Path) -> Result<D> + Send + 'static,
     ) -> Builder<D> {
-        let mut server = Server::service(Commands(PhantomData)).into_server();
+        // It cannot run in memory, so its keeper refuses a missing directory, without offering that.
+        let mut server = Server::service(Commands(PhantomData)).memory().into_server();
         // Its states cannot be compared, and another one cannot be opened beside it.
         (server.application.checks.digest, server.application.constructor) = (None, None);
         let options = Options { kept_log_bytes: KEPT_LOG_BYTES, ..Options::default() };

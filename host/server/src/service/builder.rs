@@ -12,8 +12,9 @@ use super::{Service, encoding};
 use crate::keys::keyring::Keyring;
 use crate::server::Server;
 
-/// Builds a member of a [`Service`]. It needs an [`id`](Self::id), and either
-/// [`members`](Self::members), or [`join`](Self::join) with an address of its own.
+/// Builds a member of a [`Service`]. It needs an [`id`](Self::id), a [`data_dir`](Self::data_dir) or
+/// [`memory`](Self::memory), and either [`members`](Self::members), or [`join`](Self::join) with an
+/// address of its own. Off loopback, it also needs [`keys`](Self::keys) or [`plain`](Self::plain).
 #[must_use = "a member runs once it is started"]
 pub struct Builder<S: Service> {
     server: Server<Replica<S>>,
@@ -63,6 +64,7 @@ macro_rules! options {
             join(members: impl Into<String>, is_voter: bool);
             wait_to_be_added();
             keys(keys: Keyring);
+            plain();
             priority(priority: u8);
             never_lead();
             heartbeat(span: Duration);
@@ -81,6 +83,7 @@ pub(crate) use options;
 
 impl<S: Service> Builder<S> {
     options!();
+    options! { memory(); }
 
     /// Runs [`apply`](Service::apply) on a thread of its own, so that slow commands cause no election.
     ///

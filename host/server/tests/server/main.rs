@@ -1,5 +1,6 @@
 //! The server's integration tests, with real sockets, threads and clocks.
 
+mod choices;
 mod examples;
 mod generals;
 mod long;

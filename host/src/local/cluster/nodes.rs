@@ -220,6 +220,7 @@ impl Nodes {
     fn arguments(&self, PlacedNode { id, address }: PlacedNode) -> Vec<String> {
         let own = [("--id", id.to_string()), ("--listen", address.to_string())];
         let folder = self.children.folder_of(id).map(|folder| ("--data-dir", folder));
+        let memory = folder.is_none().then(|| "--memory".to_owned());
         // A node without stored data must present the id list that it first started with.
         let forgets = folder.is_none() && self.founders.contains(&id);
         let is_peer = |other: &&PlacedNode| !forgets || self.founders.contains(&other.id);
@@ -230,7 +231,7 @@ impl Nodes {
         let all = all.flat_map(|(name, value)| [name.to_owned(), value]);
         let waits = self.waiting.contains(&id).then(|| "--wait-to-be-added".to_owned());
         let is_witness = (self.witness == Some(id)).then(|| "--witness".to_owned());
-        all.chain(waits).chain(is_witness).collect()
+        all.chain(memory).chain(waits).chain(is_witness).collect()
     }
 
     fn await_listening(&mut self, place: usize) -> Result<(), StartError> {

@@ -9,13 +9,18 @@ use coracle_server::{Server, ThreadMachine};
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Forming a cluster")]
 pub struct StorageArguments {
-    /// Store the node's state in this directory, and resume from it [default: store nothing]
+    /// Store the node's state in this directory, and resume from it
     ///
     /// Each node needs its own directory. A node with an empty one is either new, or rejoins its
     /// cluster after losing its state.
     #[arg(long, value_name = "DIR", help_heading = None)]
     pub data_dir: Option<PathBuf>,
-    /// Action of a node without --data-dir when its cluster can never elect a leader again
+    /// Run without --data-dir, and store nothing [default: CORACLE_MEMORY, or on with -m]
+    ///
+    /// The cluster loses its data when half of its voters restart at once.
+    #[arg(long, conflicts_with = "data_dir", help_heading = None)]
+    pub memory: bool,
+    /// Action of a node with --memory when its cluster can never elect a leader again
     #[arg(long, value_name = "WHAT", value_enum, default_value_t, conflicts_with = "data_dir")]
     on_halt: OnHalt,
     /// Form a new cluster from a majority of nodes, each started with this option; use it only once
@@ -28,11 +33,6 @@ pub struct StorageArguments {
 }
 
 impl StorageArguments {
-    /// Whether the node stores its state.
-    pub const fn is_durable(&self) -> bool {
-        self.data_dir.is_some()
-    }
-
     /// Applies these options. `machine` constructs the state machine of a node that starts over.
     pub fn apply<M: ThreadMachine>(
         &self,
@@ -41,6 +41,9 @@ impl StorageArguments {
     ) -> Server<M> {
         if let Some(path) = &self.data_dir {
             server = server.data_dir(path);
+        }
+        if self.memory {
+            server = server.memory();
         }
         if self.first_start {
             server = server.first_start();

@@ -193,7 +193,7 @@ pub fn node_words(
 }
 
 /// Options that follow from the rest of the file, or that are unsafe at every start.
-const ONLY_FLAGS: [&str; 13] = [
+const ONLY_FLAGS: [&str; 15] = [
     "id",
     "witness",
     "peer",
@@ -202,7 +202,9 @@ const ONLY_FLAGS: [&str; 13] = [
     "join",
     "wait-to-be-added",
     "first-start",
+    "memory",
     "on-halt",
+    "check",
     "loss",
     "duplicate",
     "delay",

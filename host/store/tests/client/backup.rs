@@ -54,7 +54,7 @@ fn socket() -> (UdpSocket, SocketAddr) {
 
 fn alone<M: ThreadMachine>(server: Server<M>) -> (Handle<M>, Client) {
     let (socket, address) = socket();
-    let member = server.id(1).listen(address.to_string()).socket(socket).start().unwrap();
+    let member = server.id(1).listen(address.to_string()).socket(socket).memory().start().unwrap();
     (member, client(&[address]))
 }
 

@@ -79,7 +79,7 @@ fn start() -> (Handle<Store>, [Client; 2]) {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = socket.local_addr().unwrap();
     let server = Server::new(Store::new(Number::ZERO, STANDARD_CAPACITY));
-    let member = server.id(1).listen(address.to_string()).socket(socket).start().unwrap();
+    let member = server.id(1).listen(address.to_string()).socket(socket).memory().start().unwrap();
     let mut clients = [client(&[address]), client(&[address])];
     for client in &mut clients {
         client.session().limit(Duration::from_secs(30));

@@ -369,7 +369,7 @@ fn a_lease_of_a_cluster_that_is_gone_does_not_release_that_of_somebody_else() {
 fn the_health_check_expects_no_store_from_a_named_machine() {
     let address = loopback(coracle_udp::ports::free_port());
     let server = Server::new(Store::new(Number::default(), STANDARD_CAPACITY)).name("jobs");
-    let member = server.id(1).listen(address.to_string()).start().unwrap();
+    let member = server.id(1).listen(address.to_string()).memory().start().unwrap();
     member.read(|_| ()).unwrap();
     let health = health::check(&mut client(&[address]), Duration::from_secs(10));
     assert!(health.leader.is_some() && health.store.is_none(), "{health:?}");

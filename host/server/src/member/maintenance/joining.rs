@@ -13,6 +13,7 @@ use coracle::{
 use log::{info, warn};
 
 use super::moving::Moving;
+use crate::addressing::roster::is_external;
 use crate::addressing::{encode, reached_from, server_names};
 use crate::environment::Network;
 use crate::failure::refusals::{change_error, may_follow_success};
@@ -22,6 +23,7 @@ use crate::member::contacts::Contacts;
 use crate::member::guards::vetting::check_cluster;
 use crate::platform::HostNode;
 use crate::report::MemberList;
+use crate::settings::choices::Lack;
 use crate::settings::{self, Settings};
 use crate::storage::{Note, first_line};
 
@@ -96,6 +98,7 @@ impl Joining {
                     raft.is_witness(),
                     settings.name().cloned(),
                     M::IS_STORE,
+                    settings.inherits_plain,
                 ));
                 (self.names, self.is_voter) = (members.clone(), *is_voter);
             }
@@ -284,10 +287,16 @@ async fn take_survey(
     is_witness: bool,
     name: Option<Name>,
     is_store: bool,
+    inherits_plain: bool,
 ) -> io::Result<Survey> {
     let servers = resolve_servers(&inquiries, &names, listen).await;
-    let servers = servers
+    let mut servers = servers
         .map_err(|error| io::Error::new(error.kind(), format!("the members to join: {error}")))?;
+    if inherits_plain {
+        // A cluster on loopback answers plain without being open, and this member would open it.
+        servers.retain(|server| is_external(*server));
+        (!servers.is_empty()).ok_or(Lack::Key(listen))?;
+    }
     let list = inquiries.members(&servers, ATTEMPT).await.map(|it| it.list);
     if list.is_ok() && !is_witness {
         let checked = check_cluster(&inquiries, &servers, name.as_ref(), is_store).await;

@@ -30,7 +30,7 @@ pub fn member(ports: [u16; 3], place: usize) -> Steps<Store> {
 fn server(ports: [u16; 3], place: usize) -> Server<Store> {
     let others: Vec<u16> = ports.iter().copied().filter(|other| *other != ports[place]).collect();
     let roster = Roster::of_ports(ports[place], &others);
-    Server::new(store()).roster(roster).heartbeat(Duration::from_millis(20))
+    Server::new(store()).roster(roster).memory().heartbeat(Duration::from_millis(20))
 }
 
 #[test]

@@ -68,7 +68,7 @@ fn a_round_sends_only_some_of_the_answers_that_are_slow_to_compute_and_the_next_
 
 /// The only member of a cluster.
 fn server(port: u16) -> Server<SlowMachine> {
-    Server::new(SlowMachine).roster(Roster::of_ports(port, &[]))
+    Server::new(SlowMachine).roster(Roster::of_ports(port, &[])).memory()
 }
 
 fn socket() -> UdpSocket {

@@ -34,7 +34,7 @@ fn a_command_can_leave_the_code_once_all_members_have_compacted() {
     nodes[1].compact().wait().unwrap();
 
     let fourth = Server::service(Draining::default()).id(4).listen(loopback(port).to_string());
-    let fourth = fourth.join(site.list(), false).patience(PATIENCE).start().unwrap();
+    let fourth = fourth.memory().join(site.list(), false).patience(PATIENCE).start().unwrap();
     assert_eq!(fourth.read(|it| it.queue.len()).wait(), Ok(3));
     nodes[0].remove_member(4).wait().unwrap();
     assert_eq!(fourth.wait().unwrap(), End::Removed);

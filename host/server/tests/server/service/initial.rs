@@ -47,7 +47,7 @@ fn a_new_cluster_keeps_its_initial_state_when_the_program_changes_it() {
     assert_eq!(nodes.each_ref().map(guests), [8; 3]);
 
     let fourth = Server::service(Seats::<5>::default()).id(4).listen(loopback(port).to_string());
-    let fourth = fourth.join(site.list(), false).patience(PATIENCE).start().unwrap();
+    let fourth = fourth.memory().join(site.list(), false).patience(PATIENCE).start().unwrap();
     assert_eq!(guests(&fourth), 8);
 }
 

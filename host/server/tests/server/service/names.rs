@@ -74,8 +74,8 @@ fn a_node_of_another_machine_neither_joins_nor_is_added() {
     let [jobs] = site.start::<Jobs, 1>();
     jobs.command(push(1)).wait().unwrap();
     let address = loopback(port).to_string();
-    let mail = || Server::service(Mail::default()).id(2).listen(&address);
-    let sum = || Server::new(Sum::default()).id(2).listen(&address);
+    let mail = || Server::service(Mail::default()).id(2).listen(&address).memory();
+    let sum = || Server::new(Sum::default()).id(2).listen(&address).memory();
     let why = mail().join(site.list(), false).start().unwrap_err().to_string();
     assert!(why.contains("runs the service \"jobs\", and this node the service \"mail\""), "{why}");
     let why = sum().join(site.list(), false).start().unwrap_err().to_string();

@@ -166,7 +166,7 @@ fn the_alarm_lasts_as_long_as_its_cause() {
     clear(&node);
     node.stop().unwrap();
 
-    let in_memory = Server::service(Births::default()).id(1).members(site.list());
+    let in_memory = Server::service(Births::default()).id(1).members(site.list()).memory();
     let node = in_memory.patience(patience).start().unwrap();
     raise(&node);
     clear(&node);
