@@ -43,7 +43,7 @@ impl Locks {
 }
 
 fn member(id: u32, list: &str) -> Builder<Locks> {
-    Server::service(Locks::default()).id(id).members(list)
+    Server::service(Locks::default()).id(id).members(list).memory()
 }
 
 #[test]

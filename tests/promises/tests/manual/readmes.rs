@@ -25,7 +25,8 @@ impl Service for Visitors {
 #[test]
 fn visitors_are_counted() -> Result<(), Box<dyn std::error::Error>> {
     // A cluster of one. Separate further members with commas.
-    let member = Server::service(Visitors::default()).id(1).members(free_members(1)).start()?;
+    let member =
+        Server::service(Visitors::default()).id(1).members(free_members(1)).memory().start()?;
     assert_eq!(member.command(3).wait()?, 3);
     assert_eq!(member.read(|visitors| visitors.0).wait()?, 3);
     Ok(())

@@ -68,7 +68,7 @@ fn three_members_serve_a_client_and_a_fourth_joins() -> Result<(), Box<dyn Error
 
 #[tokio::test]
 async fn a_slow_member_has_the_operations_of_the_table() -> Result<(), Box<dyn Error>> {
-    let server = Server::service(Jobs::default()).slow().id(1).members(free_members(1));
+    let server = Server::service(Jobs::default()).slow().id(1).members(free_members(1)).memory();
     let node: ServiceHandle<Jobs> = server.patience(Duration::from_secs(30)).start()?;
     let front = node.wait_until(|jobs| jobs.waiting.front().cloned());
     node.command(push("mail")).await?;
