@@ -106,6 +106,16 @@ fn a_node_without_a_key_does_not_open_a_cluster_on_loopback() {
     assert_serves(&founder, &server, &[]);
     let joins = format!("--id 2 --listen :{second} --memory --learner --join {server}");
     assert_refused(node(&joins, &[]), NO_KEY);
+
+    // A refused attempt leaves no permit behind.
+    let folder = Folder::default();
+    let joins = format!("--id 2 --data-dir {} --learner --join {server}", folder.join("2"));
+    let (exposed, local) = (format!("{joins} --listen :{second}"), format!("127.0.0.1:{second}"));
+    assert_refused(node(&exposed, &[]), NO_KEY);
+    let joined = node(&format!("{joins} --listen {local} --log info"), &[]);
+    joined.expect_error("Node 2 is ready");
+    drop(joined);
+    assert_refused(node(&exposed, &[]), NO_KEY);
 }
 
 #[test]

@@ -41,17 +41,15 @@ impl Settings {
         self.inherits_plain.ok_or(Lack::Key(exposed).into())
     }
 
-    /// Records that the member has inherited plain datagrams. A start with keys ends that, so that
-    /// forgotten keys do not open a cluster that has been sealed since.
+    /// Records that the member has inherited plain datagrams. Any other start ends that, since it
+    /// may put the member into a cluster that is sealed, or on loopback.
     pub fn record_choices(&self, storage: &mut HostStorage) {
         if self.inherits_plain {
             info!("This node has no key, so it joins only a cluster that answers plain datagrams");
         }
         let Some(notes) = storage.notes() else { return };
-        if self.keys.is_some() {
-            notes.write_now(NOTE, None);
-        } else if self.inherits_plain && !matches!(notes.read(NOTE), Ok(Some(_))) {
-            notes.write_now(NOTE, Some(""));
+        if self.inherits_plain != matches!(notes.read(NOTE), Ok(Some(_))) {
+            notes.write_now(NOTE, self.inherits_plain.then_some(""));
         }
     }
 }
