@@ -7,7 +7,6 @@ use std::time::Duration;
 use coracle_machines::Refusal;
 use coracle_server::internal::{SessionInternals, WarningInternals};
 use coracle_server::{Failure, Report, Session};
-use coracle_store::internal::Reader;
 use coracle_store::internal::json::Unmet;
 use coracle_store::{Client, StoreError};
 
@@ -44,21 +43,9 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// Describes a failed condition. With `has_value`, its JSON has the key's value if that can be
-    /// read.
-    pub fn unmet(
-        line: Option<usize>,
-        key: &[u8],
-        version: u64,
-        has_value: bool,
-        client: &mut Client,
-    ) -> Self {
-        let (key, epoch) = (key.to_vec(), client.epoch());
-        Self::Unmet(if has_value {
-            Unmet { line, ..Reader::Session(client).unmet(key, version, epoch) }
-        } else {
-            Unmet { line, key, version, value: None, epoch }
-        })
+    /// Describes a failed condition, without the stored value, which may be a secret.
+    pub fn unmet(line: Option<usize>, key: &[u8], version: u64, client: &Client) -> Self {
+        Self::Unmet(Unmet { line, key: key.to_vec(), version, value: None, epoch: client.epoch() })
     }
 
     /// The exit status of the command.

@@ -50,7 +50,7 @@ impl Outcome {
             StoreError::Unmet { condition, version } => {
                 let unmet = lists.and_then(|(conditions, _)| conditions.iter().nth(condition));
                 let key = unmet.map_or(&[][..], |condition| condition.key);
-                ClientError::unmet(None, key, version, true, client)
+                ClientError::unmet(None, key, version, client)
             }
             error => error.into(),
         })?;

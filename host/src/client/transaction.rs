@@ -29,7 +29,7 @@ impl Transaction {
             StoreError::Unmet { condition, version } => {
                 let line = self.lines.get(condition).copied();
                 let key = self.change.conditions.get(condition).map_or(&[][..], |(key, _)| key);
-                ClientError::unmet(line, key, version, self.is_typed, client)
+                ClientError::unmet(line, key, version, client)
             }
             error => error.into(),
         })?;

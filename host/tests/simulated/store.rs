@@ -43,10 +43,7 @@ fn a_key_is_changed_only_at_the_version_or_value_that_is_expected() {
     let there: Value = serde_json::from_str(&late.output).unwrap();
     let now: u64 = version("mode").parse().unwrap();
     let tag = &trio.json(&["get", "--json", "mode"])[0]["tag"];
-    assert_eq!(
-        there,
-        json!({"unmet": {"key": "mode", "version": now, "tag": tag, "value": "--off"}})
-    );
+    assert_eq!(there, json!({"unmet": {"key": "mode", "version": now, "tag": tag}}));
     trio.done(&["del", "--if-value", "--off", "mode"]);
     let gone = trio.client(&["set", "--if-value", "--off", "mode", "again"]);
     assert_eq!(gone.errors, "condition not met: mode is not set; nothing happened\n");
