@@ -148,15 +148,16 @@ impl<'a> Hold<'a> {
 
     /// Finds out now, not at the failover, that the command cannot be run or stopped.
     fn check_task(&self) -> Result<(), ExitCode> {
-        if let Some(Delegation { tool, is_detached }) = Delegation::of(&self.task.command)
-            && self.task.on_loss.is_none()
-            // A stop command does not run for a command that has ended by itself.
-            && (is_detached || self.task.stop_command.is_none())
-        {
+        // A stop command runs neither for a hook nor for a command that has ended by itself.
+        let has_stop = self.task.stop_command.is_some();
+        let unstopped = Delegation::of(&self.task.command)
+            .filter(|work| work.is_detached || !has_stop)
+            .or_else(|| Delegation::of_script(self.task.on_gain.as_ref()?));
+        if let (Some(Delegation { tool, .. }), None) = (unstopped, &self.task.on_loss) {
             return Err(failed(format_args!(
                 "error: killing {tool} does not end what it starts, so that could run on two \
-                 machines. Say how to stop it, as in --on-loss 'docker rm --force NAME'; nothing \
-                 happened"
+                 machines. Give an --on-loss that stops it, or `--on-loss true` if it may go on; \
+                 nothing happened"
             )));
         }
         if let Err(error) = self.task.account.check() {
@@ -274,11 +275,12 @@ impl<'a> Hold<'a> {
     }
 
     fn on_retrying(&self, is_lost: bool) {
+        let id = std::process::id();
         if is_lost {
-            return self.say("retrying --on-loss");
+            self.say("retrying --on-loss");
+            return self.say(&format!("if nothing is left to undo, `kill -9 {id}` ends that"));
         }
         self.say("keeping the lock, and retrying --on-loss");
-        let id = std::process::id();
         self.say(&format!("if nothing is left to undo, `kill -9 {id}` lets the lock expire"));
         if let Err(error) = postpone_kill() {
             self.say(&format!("the service manager's stop timeout cannot be extended: {error}"));
