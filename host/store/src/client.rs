@@ -156,6 +156,9 @@ impl Client {
         let ticket = decode_token(token).map_err(Failure::refused)?;
         // On this session's socket, a late reply to a later command could pass for the answer.
         let result = complete(Self::new(self.another()?).submit(Request::Resume(ticket)));
+        if self.token.as_deref() != Some(token) {
+            return result.map_err(|failed| failed.error)?.applied();
+        }
         self.keep_token(result)?.applied()
     }
 
