@@ -1,9 +1,12 @@
 //! `coracle config check`: validates the configuration file without contacting the cluster.
 
+#[cfg(linux)]
+mod identity;
+
 use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 use clap::{Args, Parser as _, Subcommand};
 use coracle::Key;
@@ -14,7 +17,6 @@ use super::unit::launch::Launch;
 use super::unit::{UNIT, access};
 use crate::cli::{Action, Cli};
 use crate::os::env;
-use crate::os::process::Command;
 use crate::settings::config_file::options::node_words;
 use crate::settings::config_file::{self, ConfigFile, Machine, reach};
 use crate::settings::machines::cache;
@@ -69,23 +71,27 @@ pub fn run(arguments: &ConfigArguments) -> ExitCode {
     }
 }
 
-/// Runs `node --check` with the command line and the environment of a unit.
+/// Runs `node --check` as a unit would run its node.
 fn check_unit(unit: &str) -> io::Result<()> {
     let launch =
         Launch::of(unit)?.ok_or_else(|| io::Error::other("systemd has no such service"))?;
     // Another program, such as `taskset`, may come first.
     let program = launch.words.iter().position(|word| Path::new(word).ends_with("coracle"));
-    let program =
-        program.ok_or_else(|| io::Error::other("its command line does not name coracle"))?;
+    let program = program.ok_or_else(|| io::Error::other(WRAPPED))?;
     let mut node = Command::new(env::current_exe()?);
     for name in [variables::PLAIN, variables::MEMORY, variables::HTTP_PLAIN, key::VARIABLE] {
         node.env_remove(name);
     }
-    let ended = node
-        .args(&launch.words[program + 1..])
-        .arg("--check")
-        .envs(&launch.environment)
-        .output()?;
+    node.args(&launch.words[program + 1..]).arg("--check").envs(&launch.environment);
+    node.current_dir(&launch.directory);
+    let ended = match &launch.user {
+        #[cfg(linux)]
+        Some(name) if platform::is_root() => match identity::find_user(name)? {
+            Some(user) => identity::run_as(&user, &launch.groups, || node.output())?,
+            None => node.output(),
+        },
+        _ => node.output(),
+    }?;
     let said = String::from_utf8_lossy(&ended.stderr);
     ended
         .status
@@ -142,9 +148,8 @@ pub(super) fn check(file: &ConfigFile) -> io::Result<String> {
 #[cfg(linux)]
 fn check_readable(file: &ConfigFile) -> io::Result<()> {
     use crate::system::systemd::SYSTEM_FILE;
-    use nix::unistd::{User, getgrouplist};
+    use nix::unistd::User;
     use rustix::fs::{Access, access};
-    use rustix::thread::{Gid, Uid, set_thread_gid, set_thread_groups, set_thread_uid};
 
     let owner = match file.data_dir.metadata() {
         Ok(found) => files::Owner::of(&found).map(|owner| owner.user),
@@ -156,33 +161,24 @@ fn check_readable(file: &ConfigFile) -> io::Result<()> {
     let Some(id) = owner.filter(|id| *id != 0 && platform::is_root()) else {
         return Ok(());
     };
-    let Some(User { name, gid, .. }) = User::from_uid(id.into())? else { return Ok(()) };
-    let groups = getgrouplist(&std::ffi::CString::new(name.as_str())?, gid)?;
-    let groups: Vec<_> = groups.iter().map(|it| Gid::from_raw(it.as_raw())).collect();
+    let Some(user) = User::from_uid(id.into())? else { return Ok(()) };
+    let User { name, gid, .. } = &user;
     let options = ["http-cert", "http-key", "http-client-ca", "http-token-file"];
     let options = options.iter().filter_map(|key| file.option(key).map(Path::new));
     let mut paths = [&*file.path].into_iter().chain(file.key_file.as_deref()).chain(options);
     let is_denied =
         |path: &&Path| matches!(access(*path, Access::READ_OK), Err(rustix::io::Errno::ACCESS));
-    // On Linux each thread has a user of its own.
-    let find = || -> io::Result<_> {
-        set_thread_groups(&groups)?;
-        set_thread_gid(Gid::from_raw(gid.as_raw()))?;
-        set_thread_uid(Uid::from_raw(id))?;
-        Ok(paths.find(is_denied))
-    };
-    match std::thread::scope(|scope| scope.spawn(find).join()) {
-        Ok(Ok(None)) => Ok(()),
-        Ok(Ok(Some(path))) => Err(io::Error::other(format!(
+    match identity::run_as(&user, &[], || paths.find(is_denied)) {
+        Ok(None) => Ok(()),
+        Ok(Some(path)) => Err(io::Error::other(format!(
             "the node's user {name} cannot read {0}: run `chgrp {gid} {0}` and `chmod g+r {0}`, and check \
              the folders above it",
             path.display()
         ))),
-        Ok(Err(why)) => {
+        Err(why) => {
             complain(format_args!("warning: cannot check which files {name} can read: {why}"));
             Ok(())
         }
-        Err(panic) => std::panic::resume_unwind(panic),
     }
 }
 
@@ -258,3 +254,6 @@ fn warning(listed: &Machine, members: Option<&[Machine]>) -> Option<String> {
         Ok(found) => reach::misleads(address, found),
     }
 }
+
+const WRAPPED: &str = "it cannot be checked, since its command line does not name coracle; run \
+                       `coracle node --check` with its options";

@@ -221,3 +221,30 @@ fn the_environment_of_a_unit_counts_and_not_that_of_the_shell() {
     }
     assert!(!Path::new(&machine.path("data")).exists());
 }
+
+#[test]
+#[cfg(linux)]
+#[ignore = "needs root: run tests/run namespaces"]
+fn in_a_namespace_a_unit_is_checked_as_its_user_and_in_its_directory() {
+    let folder = Folder::default();
+    fs::set_permissions(folder.path(), Permissions::from_mode(0o755)).unwrap();
+    let (program, key) =
+        (folder.join("coracle"), folder.write("key", &run(&["key", "new"]).success()));
+    fs::copy(CORACLE, &program).unwrap();
+    let script = format!(
+        "#!/bin/sh\necho 'ExecStart={{ path=x ; argv[]=coracle node --id 1 --listen :1 --memory \
+         --key-file key ; ignore_errors=no }}'\necho User=nobody\necho WorkingDirectory={}\n",
+        folder.path()
+    );
+    fs::set_permissions(folder.write("systemctl", &script), Permissions::from_mode(0o755)).unwrap();
+    let check = || {
+        let mut check = std::process::Command::new(&program);
+        check.args(["config", "check", "--unit", "a"]).env("PATH", folder.path()).output().unwrap()
+    };
+    let refused = check();
+    let errors = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && errors.contains("Permission denied"), "{errors}");
+    std::os::unix::fs::chown(key, Some(65534), None).unwrap();
+    let allowed = check();
+    assert!(allowed.status.success(), "{allowed:?}");
+}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::system::{files, systemd};
 
@@ -12,6 +12,10 @@ pub struct Launch {
     /// The program and its arguments. systemd does not show which of them were quoted.
     pub words: Vec<String>,
     pub environment: BTreeMap<String, String>,
+    pub user: Option<String>,
+    /// The groups that the unit adds to those of its user.
+    pub groups: Vec<String>,
+    pub directory: PathBuf,
 }
 
 impl Launch {
@@ -20,7 +24,8 @@ impl Launch {
     /// # Errors
     /// If systemd does not answer, or one of the unit's environment files cannot be read.
     pub fn of(unit: &str) -> io::Result<Option<Self>> {
-        let properties = "--property=ExecStart,Environment,EnvironmentFiles";
+        let properties = "--property=ExecStart,Environment,EnvironmentFiles,User,Group,\
+                          SupplementaryGroups,WorkingDirectory";
         Self::parse(&systemd::run("systemctl", &["show", properties, "--", unit])?)
     }
 
@@ -45,7 +50,12 @@ impl Launch {
             }
         }
         let words = command.split(' ').flat_map(|word| expand(word, &environment)).collect();
-        Ok(Some(Self { words, environment }))
+        let user = values("User").find(|it| !it.is_empty()).map(str::to_owned);
+        let groups = values("Group").chain(values("SupplementaryGroups")).flat_map(split).collect();
+        // systemd shows `!` before a directory that may be missing.
+        let mut directories = values("WorkingDirectory").map(|it| Path::new(it.trim_prefix('!')));
+        let directory = directories.find(|it| it.is_dir()).unwrap_or(Path::new("/")).to_owned();
+        Ok(Some(Self { words, environment, user, groups, directory }))
     }
 }
 
@@ -86,7 +96,7 @@ mod tests {
              EnvironmentFiles={0} (ignore_errors=no)\nEnvironmentFiles={0}.none (ignore_errors=yes)",
             file.display()
         );
-        let Launch { words, environment } = Launch::parse(&shown).unwrap().unwrap();
+        let Launch { words, environment, .. } = Launch::parse(&shown).unwrap().unwrap();
         assert_eq!(words, ["/bin/coracle", "node", "--witness", "--http-host", "a b", "--id=2"]);
         assert!(environment.keys().eq(["B", "C", "OPTIONS"]) && environment["C"] == "x y");
         assert!(Launch::parse(&shown.replace("=yes", "=no")).is_err());
