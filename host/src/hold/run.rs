@@ -15,7 +15,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 use signal_hook::iterator::Signals;
 
 use super::claim::{self, Claim};
-use super::delegation::Delegation;
+use super::delegation;
 use super::guard::{
     self, Account, Cleanup, Deadline, Guarded, Marker, Reach, TOKEN, Task, TaskEvent,
 };
@@ -148,12 +148,10 @@ impl<'a> Hold<'a> {
 
     /// Finds out now, not at the failover, that the command cannot be run or stopped.
     fn check_task(&self) -> Result<(), ExitCode> {
-        // A stop command runs neither for a hook nor for a command that has ended by itself.
-        let has_stop = self.task.stop_command.is_some();
-        let unstopped = Delegation::of(&self.task.command)
-            .filter(|work| work.is_detached || !has_stop)
-            .or_else(|| Delegation::of_script(self.task.on_gain.as_ref()?));
-        if let (Some(Delegation { tool, .. }), None) = (unstopped, &self.task.on_loss) {
+        // A stop command is not enough: it does not run for a command that has ended by itself.
+        let tool = delegation::in_command(&self.task.command)
+            .or_else(|| delegation::in_script(self.task.on_gain.as_ref()?));
+        if let (Some(tool), None) = (tool, &self.task.on_loss) {
             return Err(failed(format_args!(
                 "error: killing {tool} does not end what it starts, so that could run on two \
                  machines. Give an --on-loss that stops it, or `--on-loss true` if it may go on; \

@@ -12,7 +12,7 @@ use coracle_store::lock::now;
 use signal_hook::consts::SIGTERM;
 
 use super::{ClientError, LOOK_INTERVAL, MARGIN};
-use crate::hold::delegation::Delegation;
+use crate::hold::delegation;
 use crate::hold::guard::{Deadline, Guarded, Task, TaskEvent};
 use crate::hold::program;
 use crate::system::signals;
@@ -30,7 +30,7 @@ pub fn accompany(
     let say = |what: &str| logging::say_within(format!("{program}: {what}\n"), LOOK_INTERVAL);
     let words = iter::once(program).chain(arguments.iter().map(String::as_str));
     let task = Task { command: words.map(OsString::from).collect(), ..Task::default() };
-    if let Some(Delegation { tool, .. }) = Delegation::of(&task.command) {
+    if let Some(tool) = delegation::in_command(&task.command) {
         return Err(ClientError::Message(format!(
             "error: killing {tool} does not end what it starts, so that could outlive the lease. \
              Use `coracle hold` with --on-loss; the command has not run"

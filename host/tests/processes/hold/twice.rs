@@ -113,19 +113,20 @@ fn a_failed_on_loss_extends_the_stop_timeout_of_the_service_manager() {
 #[test]
 fn a_command_whose_work_outlives_it_needs_a_way_to_stop_that() {
     let locks = Locks::start("hold-delegation");
-    let (attached, detached) = ("echo docker run shop", "echo docker run -d shop");
+    let starts = "true || docker run shop; echo ran";
     for (options, script, code) in [
-        (&[][..], attached, 1),
-        (&["--stop-command", "true"], detached, 1),
-        (&["--stop-command", "true"], attached, 0),
-        (&["--on-loss", "true"], detached, 0),
+        (&[][..], starts, 1),
+        (&["--stop-command", "true"], starts, 1),
+        (&["--on-gain", starts], "echo ran", 1),
+        (&["--on-loss", "true"], starts, 0),
+        (&[], "echo docker run shop", 0),
     ] {
         let ended = locks.ended(&[options, &["a", "--", "sh", "-c", script]].concat());
         assert_eq!((ended.code, ended.output.is_empty()), (Some(code), code == 1), "{ended:?}");
-        assert_eq!(ended.errors.contains("Say how to stop it"), code == 1, "{ended:?}");
+        assert_eq!(ended.errors.contains("Give an --on-loss"), code == 1, "{ended:?}");
     }
     let lease = locks.trio.done(&["lease", "grant", "1m"]);
-    let ended = locks.trio.client(&["lease", "keep-alive", &lease, "--", "sh", "-c", attached]);
+    let ended = locks.trio.client(&["lease", "keep-alive", &lease, "--", "sh", "-c", starts]);
     assert!(ended.code == Some(1) && ended.errors.contains("outlive the lease"), "{ended:?}");
 }
 
