@@ -80,6 +80,8 @@ struct Course {
     is_stopped: bool,
     /// `--on-gain` failed, so the command did not run.
     is_skipped: bool,
+    /// `--on-loss` has failed, and is retried.
+    is_retrying: bool,
     /// `--on-loss` never succeeded.
     is_unclean: bool,
 }
@@ -224,7 +226,9 @@ impl<'a> Hold<'a> {
             let mut loss = match place.next(LOOK) {
                 Some(LockStatus::Held(held)) if !course.is_lost && !course.is_killed => {
                     guarded.renew(deadline(&held));
-                    self.claim(&held);
+                    if !course.is_retrying {
+                        self.claim(&held);
+                    }
                     None
                 }
                 Some(LockStatus::Lost(why)) => Some(lost(why)),
@@ -245,7 +249,12 @@ impl<'a> Hold<'a> {
                         self.give_back(held);
                     }
                     TaskEvent::Survivors => self.say(SURVIVORS),
-                    TaskEvent::Retrying => self.on_retrying(course.is_lost),
+                    TaskEvent::Retrying => {
+                        // The command has ended, so `coracle holds` must not vouch for it.
+                        course.is_retrying = true;
+                        self.give_back(held);
+                        self.on_retrying(course.is_lost);
+                    }
                     TaskEvent::Unclean => course.is_unclean = true,
                     TaskEvent::Ended(status) => ended = Some(status),
                 }
@@ -264,6 +273,10 @@ impl<'a> Hold<'a> {
                 course.is_stopped |= matches!(signal, SIGINT | SIGQUIT | SIGTERM);
                 guarded.pass_on(signal);
             }
+            // No lock is left to keep. The next `hold` on this machine runs the hook once more.
+            if course.is_stopped && course.is_lost && course.is_retrying {
+                return (Some(LOST), course);
+            }
             if self.arguments.pass_systemd {
                 self.pulse.beat();
             } else {
@@ -273,12 +286,11 @@ impl<'a> Hold<'a> {
     }
 
     fn on_retrying(&self, is_lost: bool) {
-        let id = std::process::id();
         if is_lost {
-            self.say("retrying --on-loss");
-            return self.say(&format!("if nothing is left to undo, `kill -9 {id}` ends that"));
+            return self.say("retrying --on-loss, until it succeeds or a signal ends that");
         }
         self.say("keeping the lock, and retrying --on-loss");
+        let id = std::process::id();
         self.say(&format!("if nothing is left to undo, `kill -9 {id}` lets the lock expire"));
         if let Err(error) = postpone_kill() {
             self.say(&format!("the service manager's stop timeout cannot be extended: {error}"));

@@ -74,6 +74,7 @@ fn a_failed_on_loss_keeps_the_lock_until_a_retry_succeeds() {
     first.expect_error("a: keeping the lock, and retrying --on-loss\n");
     (0..6).for_each(|_| first.expect("tried"));
     assert_eq!(locks.ended(&["--try", "a", "--", "true"]).code, Some(5));
+    assert_eq!(locks.holds("a"), Some(2), "its command has ended");
     fs::write(&file, "").unwrap();
     assert_eq!(first.status().code(), Some(0), "{}", first.errors());
     assert_eq!(second.status().code(), Some(0));
