@@ -31,7 +31,8 @@ pub struct Clients {
     pub streams: Budget,
     /// The long values that lists keep until they are sent.
     pub listed: Budget,
-    /// The keys and short values of lists with many keys.
+    /// The keys and short values of lists with many keys. They share that memory with the store
+    /// until it replaces them.
     pub long_lists: Budget,
     /// Long commands in flight. The member and its log each hold a copy of them.
     pub commands: Budget,
@@ -55,7 +56,7 @@ impl Clients {
             sessions: Sessions::new(backend),
             streams: Budget::new(BUFFER_BYTES, SHORT_BYTES),
             listed: Budget::new(BUFFER_BYTES, SHORT_BYTES),
-            long_lists: Budget::new(BUFFER_BYTES, SHORT_BYTES),
+            long_lists: Budget::new(4 * BUFFER_BYTES, SHORT_BYTES),
             commands: Budget::new(COMMAND_BYTES, SHORT_COMMAND_BYTES),
         })
     }

@@ -29,9 +29,7 @@ impl Dispatcher {
 
     /// Whether a list or watch is waiting for memory.
     pub fn has_waiting_stream(&self) -> bool {
-        self.keys
-            .as_ref()
-            .is_some_and(|it| it.streams.is_contended() || it.long_lists.is_contended())
+        self.keys.as_ref().is_some_and(|clients| clients.streams.is_contended())
     }
 
     pub async fn call(&self, request: &Parts, body: Bytes) -> Response {
