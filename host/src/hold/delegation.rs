@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::mem;
+use std::str::Chars;
 
 use shlex::Shlex;
 
@@ -14,19 +15,35 @@ pub fn in_command(command: &[impl AsRef<OsStr>]) -> Option<&'static str> {
 
 /// The same for each command of a shell script.
 pub fn in_script(script: &str) -> Option<&'static str> {
-    let mut quote = None;
-    let is_separator = |letter: char| {
-        match quote {
-            None if "\"'".contains(letter) => quote = Some(letter),
-            Some(open) if open == letter => quote = None,
-            _ => {}
-        }
-        quote.is_none() && ";&|()`\n".contains(letter)
-    };
-    script.split(is_separator).find_map(|command| {
+    let mut commands = Vec::new();
+    split(&mut script.chars(), None, &mut commands);
+    commands.iter().find_map(|command| {
         let is_prefix = |word: &String| word.contains('=') || KEYWORDS.contains(&&**word);
-        in_call(&Shlex::new(command).skip_while(is_prefix).collect::<Vec<_>>())
+        let words = Shlex::new(command).skip_while(is_prefix);
+        let is_redirection = |word: &String| word.trim_start_matches(['1', '2']).starts_with('>');
+        in_call(&words.take_while(|word| !is_redirection(word)).collect::<Vec<_>>())
     })
+}
+
+/// Collects the commands up to `end`. Those of a substitution are cut out of the command around it.
+fn split(letters: &mut Chars<'_>, end: Option<char>, commands: &mut Vec<String>) {
+    let (mut command, mut quote) = (String::new(), None);
+    while let Some(letter) = letters.next().filter(|it| quote.is_some() || Some(*it) != end) {
+        match (letter, quote) {
+            ('\'' | '"', None) | (_, Some('\'')) | ('"', Some(_)) => {
+                quote = if quote == Some(letter) { None } else { quote.or(Some(letter)) };
+                command.push(letter);
+            }
+            ('\\', _) => command.extend([letter].into_iter().chain(letters.next())),
+            ('`', _) => split(letters, Some('`'), commands),
+            ('(', _) if quote.is_none() || command.ends_with('$') => {
+                split(letters, Some(')'), commands);
+            }
+            (';' | '&' | '|' | ')' | '\n', None) => commands.push(mem::take(&mut command)),
+            _ => command.push(letter),
+        }
+    }
+    commands.push(command);
 }
 
 fn in_call(words: &[String]) -> Option<&'static str> {
@@ -37,7 +54,9 @@ fn in_call(words: &[String]) -> Option<&'static str> {
             (has(&["start"]) || has(&["enable"]) && has(&["--now"])).then_some("systemctl")
         }
         "service" => has(&["start"]).then_some("service"),
-        "mount" | "systemd-run" => tool(program).filter(|_| !arguments.is_empty()),
+        // Without a device or directory, it only lists.
+        "mount" if arguments.is_empty() || arguments.len() == 2 && arguments[0] == "-t" => None,
+        "mount" | "systemd-run" => tool(program),
         name if WRAPPERS.contains(&name) => in_wrapped(arguments, false),
         name if WRAPPERS_WITH_OPERAND.contains(&name) => in_wrapped(arguments, true),
         _ => tool(program).filter(|_| has(&STARTS)),
@@ -46,14 +65,11 @@ fn in_call(words: &[String]) -> Option<&'static str> {
 
 /// Finds the command behind a wrapper's options. Any word after an option may be its value.
 fn in_wrapped(arguments: &[String], mut has_operand: bool) -> Option<&'static str> {
-    let mut previous = "";
+    let (mut previous, mut has_script) = ("", false);
     for (place, word) in arguments.iter().enumerate() {
-        let is_short_option = previous.starts_with('-') && !previous.starts_with("--");
         let found = match previous {
             "-u" | "-g" | "--user" | "--group" => None,
-            _ if is_short_option && previous.ends_with('c') && word.contains(' ') => {
-                in_script(word)
-            }
+            _ if has_script && word.contains(' ') => in_script(word),
             _ => in_call(&arguments[place..]),
         };
         let is_setting = word.starts_with('-')
@@ -62,6 +78,8 @@ fn in_wrapped(arguments: &[String], mut has_operand: bool) -> Option<&'static st
         if found.is_some() || !is_setting && !mem::take(&mut has_operand) {
             return found;
         }
+        let is_short_option = word.starts_with('-') && !word.starts_with("--");
+        has_script |= is_short_option && word.ends_with('c') || word == "--command";
         previous = word;
     }
     None
@@ -84,9 +102,10 @@ pub const OTHER_TOOLS: [&str; 4] = ["machinectl", "mount", "systemd-run", "virsh
 /// cover what runs.
 const STARTS: [&str; 7] = ["deploy", "exec", "launch", "run", "shell", "start", "up"];
 /// Programs that run their arguments.
-const WRAPPERS: [&str; 19] = [
+const WRAPPERS: [&str; 20] = [
     "bash",
     "chronic",
+    "command",
     "dash",
     "doas",
     "env",
@@ -94,7 +113,6 @@ const WRAPPERS: [&str; 19] = [
     "ionice",
     "nice",
     "nohup",
-    "runuser",
     "setpriv",
     "setsid",
     "sh",
@@ -103,10 +121,11 @@ const WRAPPERS: [&str; 19] = [
     "systemd-cat",
     "systemd-inhibit",
     "time",
+    "xargs",
     "zsh",
 ];
 /// Those that take one operand before the command.
-const WRAPPERS_WITH_OPERAND: [&str; 5] = ["chrt", "flock", "su", "taskset", "timeout"];
+const WRAPPERS_WITH_OPERAND: [&str; 6] = ["chrt", "flock", "runuser", "su", "taskset", "timeout"];
 /// Words of the shell that may precede a command.
 const KEYWORDS: [&str; 9] = ["!", "{", "do", "elif", "else", "if", "then", "until", "while"];
 
@@ -130,6 +149,11 @@ mod tests {
             ("bash,-ec,if true; then A=1 exec docker run shop; fi", "docker"),
             ("su,shop,-c,id=`docker run -d shop`", "docker"),
             ("systemctl,enable,--now,shop", "systemctl"),
+            ("sh,-c,docker compose -f $(pwd)/c.yml \\\n up -d", "docker"),
+            ("sh,-c,--,id=\"$(docker run -d shop)\"", "docker"),
+            ("sh,-c,echo \"a \\\" b\"; (ls | xargs docker start)", "docker"),
+            ("runuser,shop,--command,docker run shop", "docker"),
+            ("runuser,-u,shop,--,docker,run,shop", "docker"),
             ("virsh,start,shop", "virsh"),
             ("systemctl,--wait,start,shop", "systemctl"),
             ("mount,/dev/sdb,/srv", "mount"),
@@ -150,6 +174,8 @@ mod tests {
             "sudo,-u,docker,backup,run",
             "sh,-c,rsync -a /srv/data/ /mnt/mount",
             "sh,-c,test -d /srv || echo 'it fails; mount it'",
+            "sh,-c,mount -t nfs 2>/dev/null | grep srv",
+            "sh,-c,echo '$(docker run shop)' \"(mount it)\"",
             "sh,-c,mount | grep -q srv && echo backup",
             "sh,-c,systemctl is-active db && echo start",
             "sh,-c,docker image prune -f && echo run finished",
