@@ -270,12 +270,16 @@ impl<'a> Hold<'a> {
                 return (status, course);
             }
             for signal in self.signals.try_iter() {
-                course.is_stopped |= matches!(signal, SIGINT | SIGQUIT | SIGTERM);
+                let is_stop = matches!(signal, SIGINT | SIGQUIT | SIGTERM);
+                // No lock is left to keep. The next `hold` on this machine runs the hook once more.
+                if is_stop && course.is_lost && course.is_retrying {
+                    self.say(
+                        "--on-loss has not succeeded, so the resource may still be active here",
+                    );
+                    return (Some(LOST), course);
+                }
+                course.is_stopped |= is_stop;
                 guarded.pass_on(signal);
-            }
-            // No lock is left to keep. The next `hold` on this machine runs the hook once more.
-            if course.is_stopped && course.is_lost && course.is_retrying {
-                return (Some(LOST), course);
             }
             if self.arguments.pass_systemd {
                 self.pulse.beat();
