@@ -87,7 +87,11 @@ fn check_unit(unit: &str) -> io::Result<()> {
     let ended = match &launch.user {
         #[cfg(linux)]
         Some(name) if platform::is_root() => match identity::find_user(name)? {
-            Some(user) => identity::run_as(&user, &launch.groups, || node.output())?,
+            Some(user) => {
+                identity::run_as(&user, &launch.groups, || node.output())?.map_err(|why| {
+                    io::Error::other(format!("its user {name} cannot run this program: {why}"))
+                })
+            }
             None => node.output(),
         },
         _ => node.output(),
