@@ -148,7 +148,7 @@ impl Client {
     }
 
     /// Retries the change of a [token](Self::token), which may be from another process. It takes
-    /// effect at most once.
+    /// effect at most once. If its outcome stays unknown, call this again, and not `retry`.
     ///
     /// # Errors
     /// As for [`change`](Self::change), and if the token is incomplete.
