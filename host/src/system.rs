@@ -1,5 +1,7 @@
 //! The operating system, and its files, signals, ports and service manager.
 
+#[cfg(linux)]
+pub mod accounts;
 pub mod files;
 pub mod heap;
 pub mod lines;

@@ -86,7 +86,7 @@ fn check_unit(unit: &str) -> io::Result<()> {
     node.current_dir(&launch.directory);
     let ended = match &launch.user {
         #[cfg(linux)]
-        Some(name) if platform::is_root() => match identity::find_user(name)? {
+        Some(name) if platform::is_root() => match crate::system::accounts::find_user(name)? {
             Some(user) => {
                 identity::run_as(&user, &launch.groups, || node.output())?.map_err(|why| {
                     io::Error::other(format!("its user {name} cannot run this program: {why}"))

@@ -5,11 +5,12 @@ use std::io::{self, Error};
 use std::process::Command;
 
 use clap::Args;
-use nix::unistd::{Gid, Group, Uid, User, geteuid, initgroups, setgid, setgroups, setuid};
+use nix::unistd::{Gid, User, geteuid, initgroups, setgid, setgroups, setuid};
 use serde::{Deserialize, Serialize};
 
 use super::super::{code, program};
 use super::stage;
+use crate::system::accounts::{find_group, find_user};
 
 /// A user and a group, each by name or number. By default both stay as they are.
 #[derive(Args, Clone, Debug, Default, Deserialize, Serialize)]
@@ -71,19 +72,13 @@ impl Account {
 
     fn user(&self) -> io::Result<Option<User>> {
         let Some(name) = &self.user else { return Ok(None) };
-        let user = match name.parse() {
-            Ok(number) => User::from_uid(Uid::from_raw(number))?,
-            Err(_) => User::from_name(name)?,
-        };
+        let user = find_user(name)?;
         user.map(Some).ok_or_else(|| Error::other(format!("--user: there is no user {name:?}")))
     }
 
     fn group(&self) -> io::Result<Option<Gid>> {
         let Some(name) = &self.group else { return Ok(None) };
-        let group = match name.parse() {
-            Ok(number) => Some(Gid::from_raw(number)),
-            Err(_) => Group::from_name(name)?.map(|group| group.gid),
-        };
+        let group = find_group(name)?;
         group.map(Some).ok_or_else(|| Error::other(format!("--group: there is no group {name:?}")))
     }
 }

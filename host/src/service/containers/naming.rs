@@ -5,11 +5,11 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use nix::unistd::{Uid, User};
 use serde_json::Value;
 
 use super::engine::SOCKET;
 use crate::service::properties::Properties;
+use crate::system::accounts::find_user;
 
 /// Identifies containers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -359,8 +359,7 @@ fn is_reload(words: &[&str]) -> bool {
 }
 
 fn home(user: &str) -> Option<PathBuf> {
-    let by_number = |number| User::from_uid(Uid::from_raw(number));
-    Some(user.parse().map_or_else(|_| User::from_name(user), by_number).ok()??.dir)
+    Some(find_user(user).ok()??.dir)
 }
 
 fn is_name(word: &str) -> bool {

@@ -3,15 +3,10 @@
 use std::ffi::CString;
 use std::{io, panic, thread};
 
-use nix::unistd::{Group, User, getgrouplist};
+use nix::unistd::{User, getgrouplist};
 use rustix::thread::{Gid, Uid, set_thread_gid, set_thread_groups, set_thread_uid};
 
-/// Finds a user by name or number.
-pub fn find_user(name: &str) -> io::Result<Option<User>> {
-    Ok(name
-        .parse::<u32>()
-        .map_or_else(|_| User::from_name(name), |id| User::from_uid(id.into()))?)
-}
+use crate::system::accounts::find_group;
 
 /// Calls `work` as this user, with its own groups and `more`. Processes that it starts inherit them.
 pub fn run_as<T: Send>(
@@ -21,8 +16,7 @@ pub fn run_as<T: Send>(
 ) -> io::Result<T> {
     let mut groups = getgrouplist(&CString::new(user.name.as_str())?, user.gid)?;
     for name in more {
-        let number = name.parse::<u32>().ok().map(Into::into);
-        groups.extend(Group::from_name(name)?.map(|it| it.gid).or(number));
+        groups.extend(find_group(name)?);
     }
     let groups: Vec<_> = groups.iter().map(|it| Gid::from_raw(it.as_raw())).collect();
     // On Linux each thread has a user of its own.
