@@ -10,13 +10,15 @@ mod sessions;
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use coracle_store::StoreError;
 use coracle_store::internal::{CommandError, LocalMember};
+use tokio::time::timeout;
 
 use crate::backend::Backend;
 use crate::batcher::Batcher;
-use crate::budget::{BUFFER_BYTES, Budget, SHORT_BYTES};
+use crate::budget::{BUFFER_BYTES, Budget, Reservation, SHORT_BYTES};
 pub use link::Link;
 use link::Route;
 use member::Member;
@@ -47,6 +49,11 @@ pub enum RequestError {
     Busy,
     /// No session could be opened; nothing happened.
     NoClient(io::Error),
+}
+
+/// Waits for a share of a budget, but only for as long as a request may be queued.
+pub async fn queue_for(budget: &Budget, bytes: usize) -> Result<Reservation, RequestError> {
+    timeout(QUEUE_TIMEOUT, budget.reserve(bytes)).await.map_err(|_| RequestError::Busy)
 }
 
 impl Clients {
@@ -132,3 +139,4 @@ impl From<CommandError> for RequestError {
 
 const COMMAND_BYTES: usize = 4 << 20;
 const SHORT_COMMAND_BYTES: usize = 1024;
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,7 +1,6 @@
 //! Commits changes, and builds their responses.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -9,10 +8,9 @@ use coracle::{EntryId, Epoch};
 use coracle_store::internal::json::{self, Unmet, tagged};
 use coracle_store::internal::{CommandError, Transport as _, operations};
 use coracle_store::{Applied, Change, Mutation, Precondition, StoreError, Version};
-use tokio::time::timeout;
 
 use super::tags;
-use crate::clients::{Clients, Link, RequestError};
+use crate::clients::{Clients, Link, queue_for};
 use crate::reply::{Problem, json_line, object};
 
 /// A change that has taken effect.
@@ -44,8 +42,7 @@ pub async fn attempt(clients: &Arc<Clients>, change: &Arc<Change>) -> Result<Out
     if clients.commands.is_exempt(bytes) {
         return submit(clients, change).await;
     }
-    let reservation = timeout(QUEUE_TIMEOUT, clients.commands.reserve(bytes)).await;
-    let reservation = reservation.map_err(|_| RequestError::Busy)?;
+    let reservation = queue_for(&clients.commands, bytes).await?;
     let (clients, change) = (Arc::clone(clients), Arc::clone(change));
     // The command continues if the HTTP client disconnects, so its reservation must too.
     let task = tokio::spawn(async move {
@@ -127,7 +124,6 @@ fn set(EntryId { term, index }: EntryId, tag: Version) -> String {
 
 /// The overhead of one condition or operation.
 const STEP_BYTES: usize = 16;
-const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {

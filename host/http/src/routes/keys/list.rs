@@ -4,7 +4,6 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -16,11 +15,10 @@ use coracle_store::{Change, StoreError, Version};
 use futures_util::StreamExt as _;
 use futures_util::stream::{iter, try_unfold};
 use tokio::task::yield_now;
-use tokio::time::timeout;
 
 use super::change::{commit, respond};
 use crate::budget::{BUFFER_BYTES, JSON_EXPANSION, Reservation};
-use crate::clients::{Clients, RequestError};
+use crate::clients::{Clients, RequestError, queue_for};
 use crate::reply::Problem;
 use crate::routes::parameters::{Parameters, checked};
 
@@ -149,8 +147,7 @@ impl Rest {
         if snapshot.entries.len() > SHORT_KEYS {
             drop(snapshot);
             // Its size is not known yet.
-            let turn = timeout(QUEUE_LIMIT, clients.long_lists.reserve(usize::MAX)).await;
-            (most, for_keys) = (selection.limit, turn.map_err(|_| RequestError::Busy)?);
+            (most, for_keys) = (selection.limit, queue_for(&clients.long_lists, usize::MAX).await?);
             snapshot = selection.read(&clients, most, false).await?;
             let short = |it: &Entry| if it.is_long() { 0 } else { it.length };
             for_keys.shrink_to(snapshot.bytes(|it| ENTRY_OVERHEAD + it.key.len() + short(it)));
@@ -226,7 +223,6 @@ const NEXT: HeaderName = HeaderName::from_static("coracle-next");
 const NEXT_TAG: HeaderName = HeaderName::from_static("coracle-next-tag");
 /// A list of up to this many keys never waits for memory to keep them.
 const SHORT_KEYS: usize = 1000;
-const QUEUE_LIMIT: Duration = Duration::from_secs(10);
 /// An entry, and the headers of its two allocations.
 const ENTRY_OVERHEAD: usize = size_of::<Entry>() + 32;
 /// The target size of one part of the body.
