@@ -37,7 +37,7 @@ impl Outcome {
     pub fn of(
         command: &[u8],
         (entry, response): (EntryId, Response),
-        client: &mut Client,
+        client: &Client,
     ) -> Result<Self, ClientError> {
         let lists = match decode(command) {
             Some(

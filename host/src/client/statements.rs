@@ -61,7 +61,7 @@ impl Transaction {
 
     fn take(&mut self, line: &str, number: usize) -> Result<(), String> {
         let (verb, rest) = split_verb(before_comment(line, |word| word.starts_with('#')));
-        if verb.is_empty() || verb.starts_with('#') {
+        if verb.is_empty() {
             return Ok(());
         }
         if let Some(condition) = condition(verb, rest).map_err(|error| error.to_string())? {
