@@ -48,7 +48,7 @@ impl Settings {
             info!("This node has no key, so it joins only a cluster that answers plain datagrams");
         }
         let Some(notes) = storage.notes() else { return };
-        if self.inherits_plain != matches!(notes.read(NOTE), Ok(Some(_))) {
+        if !notes.read(NOTE).is_ok_and(|note| note.is_some() == self.inherits_plain) {
             notes.write_now(NOTE, self.inherits_plain.then_some(""));
         }
     }
