@@ -132,6 +132,22 @@ fn a_command_whose_work_outlives_it_needs_a_way_to_stop_that() {
 }
 
 #[test]
+fn after_the_lock_is_lost_only_a_further_signal_ends_the_retries() {
+    let mut locks = Locks::start("hold-retry-lost");
+    let mut hold = locks.hold(&["--on-loss", "echo tried; false", "a"]);
+    hold.expect_error("held, with token");
+    hold.signal(Signal::TERM);
+    hold.expect_error("keeping the lock, and retrying --on-loss");
+    locks.trio.kill_all();
+    hold.expect_error("a: lost, and ");
+    // One run a second takes longer than the lock lasts.
+    (0..12).for_each(|_| hold.expect("tried"));
+    hold.signal(Signal::TERM);
+    assert_eq!(hold.status().code(), Some(2));
+    assert!(hold.errors().contains("the resource may still be active here"), "{}", hold.errors());
+}
+
+#[test]
 fn retries_of_on_loss_end_with_hold() {
     let locks = Locks::start("hold-retry-killed");
     let words = ["--on-loss", "false", "a", "--", "true"];
