@@ -55,7 +55,7 @@ pub(crate) fn derived<'a, T: Serialize + Deserialize<'a>>(body: &'a [u8]) -> Opt
 }
 
 /// Decodes a value, rejecting trailing bytes.
-#[cfg_attr(target_pointer_width = "64", inline)]
+#[inline]
 pub(crate) fn read_whole<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
     let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
     rest.is_empty().then_some(value)
