@@ -219,9 +219,17 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Finds a link for `member`. In order of preference: its own, an unused one with its id, a new
     /// one, or a non-member's. `None` if all are in use.
+    ///
+    /// Our leader's link is the last resort. An old snapshot may list its earlier incarnation, and
+    /// we would drop its datagrams until it introduces itself again.
     pub(in crate::raft) fn link_for(&mut self, member: MemberId) -> Option<usize> {
+        let leader = match &self.role {
+            Role::Follower(follower) => follower.leader,
+            Role::Blank(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Leader(_) => None,
+        };
         let is_unused = |link: &Link| link.id == member.id && !link.is_listed;
-        let found = self.peer_of(member).or_else(|| self.links.iter().position(is_unused));
+        let unused = self.links.iter().position(is_unused);
+        let found = self.peer_of(member).or(unused.filter(|_| unused != leader));
         if found.is_some() {
             return found;
         }
@@ -231,12 +239,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             self.reset_progress(added);
             return Some(added);
         }
-        let leader = match &self.role {
-            Role::Follower(follower) => follower.leader,
-            Role::Blank(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Leader(_) => None,
-        };
         let mut places = self.links.iter().enumerate();
-        let (peer, _) = places.find(|(peer, link)| !link.is_listed && leader != Some(*peer))?;
+        let free = places.find(|(peer, link)| !link.is_listed && leader != Some(*peer));
+        let Some((peer, _)) = free else { return unused };
         self.renew_link(peer, member.id);
         Some(peer)
     }
