@@ -1,7 +1,9 @@
 //! The network, which loses, delays, reorders, duplicates, replays and corrupts datagrams.
 
+mod bottleneck;
 mod filter;
 
+pub use bottleneck::Bottleneck;
 pub use filter::{Filters, Passage, Sieve};
 
 use std::fmt;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use coracle_devices::chance::{Chance, mix, mix_bytes};
-use coracle_devices::network::{Address, LinkConditions, Network};
+use coracle_devices::network::{Address, Bottleneck, LinkConditions, Network};
 use coracle_devices::queue::{Micros, Queue};
 use coracle_server::internal::Transport;
 
@@ -65,6 +65,8 @@ pub struct Net {
     pub unplugged: Vec<Address>,
     /// Links that lose everything in one direction: the sender and the receiver.
     pub one_way_cuts: Vec<(Address, Address)>,
+    /// The narrow links, by sender and receiver.
+    pub bottlenecks: BTreeMap<(Address, Address), Bottleneck>,
     /// When the last datagram that has been sent will have arrived.
     pub last_arrival: Micros,
     pub clients: Vec<ClientHost>,
@@ -132,6 +134,7 @@ impl SharedNet {
             hosts: BTreeMap::new(),
             unplugged: Vec::new(),
             one_way_cuts: Vec::new(),
+            bottlenecks: BTreeMap::new(),
             last_arrival: Micros(0),
             clients: Vec::new(),
             waits: Vec::new(),
@@ -190,7 +193,12 @@ impl Net {
             return;
         }
         let now = self.now();
+        let narrow = self.bottlenecks.get_mut(&(sender, receiver));
+        let Some(queued) = narrow.map_or(Some(Micros(0)), |it| it.pass(now, datagram.len())) else {
+            return;
+        };
         self.network.send(sender, receiver, datagram, |(delay, bytes)| {
+            let delay = delay.plus(queued);
             self.last_arrival = Micros(self.last_arrival.0.max(now.0 + delay.0));
             self.queue.put_in(delay, Event::Datagram { from, to, bytes });
         });

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use coracle_devices::network::{Address, LinkConditions, Partition};
+use coracle_devices::network::{Address, Bottleneck, LinkConditions, Partition};
 use coracle_devices::queue::Micros;
 
 use super::Sim;
@@ -158,6 +158,12 @@ impl Sim {
         self.net().one_way_cuts.push((from, to));
     }
 
+    /// Limits the bandwidth between two machines, in both directions.
+    pub fn narrow(&self, one: Address, other: Address, link: Bottleneck) {
+        self.say(format_args!("{one} and {other} are behind {link:?}"));
+        self.net().bottlenecks.extend([((one, other), link), ((other, one), link)]);
+    }
+
     /// Cuts these links between members, and no others. Clients reach all members.
     pub fn partition(&self, partition: Partition) {
         let leader = self.leader();
@@ -184,6 +190,7 @@ impl Sim {
         net.network.cut(Partition::Whole, None, 0);
         net.unplugged.clear();
         net.one_way_cuts.clear();
+        net.bottlenecks.clear();
         let now = net.now().0;
         drop(net);
         for id in (0..self.machines()).map(id_of) {

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use coracle_devices::network::Partition;
+use coracle_devices::network::{Address, Bottleneck, Partition};
 use coracle_devices::queue::Micros;
 use coracle_sim::faults::{Phase, Trouble, Victim, phases, victim};
 
@@ -102,6 +102,12 @@ impl Run {
                 Trouble::Sleep { victim, length }
             }
             2 | 3 => return self.sim.pause_recent_client(chance.below(8), duration(length) * 4),
+            4 if nodes > 1 => {
+                let one = chance.place(nodes);
+                let other = (one + 1 + chance.place(nodes - 1)) % nodes;
+                let link = Bottleneck::new(chance.pick(&[1, 10]) * 1_000_000, Micros(20_000));
+                return self.sim.narrow(Address::Node(one), Address::Node(other), link);
+            }
             _ => return,
         };
         phase.troubles.push((Micros(chance.below(phase.length.0)), trouble));
