@@ -6,6 +6,7 @@ use rand_core::Rng;
 
 pub use crate::__forward as forward;
 pub use crate::configuration::encode_configuration;
+pub use crate::congestion::{Arrived, Congestion, WindowBounds};
 pub use crate::encode::encoded_length;
 #[cfg(feature = "alloc")]
 pub use crate::machine::offload::{Offload, Restorer, SnapshotKind};
@@ -45,6 +46,8 @@ forward! {
         fn transfer_urgently(self: &mut Self, to: Option<NodeId>) -> Result<NodeId, TransferError>;
         #[cfg(feature = "alloc")]
         fn has_backlog(self: &Self) -> bool;
+        #[cfg(feature = "alloc")]
+        fn has_deferred(self: &Self, client: ClientId) -> bool;
         #[cfg(feature = "alloc")]
         fn has_proposed(self: &Self, session: SessionId, sequence: u64) -> bool;
         #[cfg(feature = "alloc")]
@@ -92,6 +95,8 @@ forward! {
         fn short_command_limit(self: &Self) -> usize;
         fn store_commit(self: &mut Self);
         fn withhold_promises(self: &mut Self);
+        #[cfg(feature = "alloc")]
+        fn write_rejection(self: &mut Self, buffer: &mut [u8]) -> Option<usize>;
     }
 }
 

@@ -242,6 +242,7 @@ mod admin;
 mod bytes;
 mod client;
 mod configuration;
+mod congestion;
 mod destination;
 mod encode;
 #[cfg(feature = "envelope")]

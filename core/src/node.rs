@@ -319,6 +319,12 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.raft.challenge(id, buffer)
     }
 
+    /// See [`Raft::write_rejection`].
+    #[cfg(feature = "alloc")]
+    pub(crate) fn write_rejection(&mut self, buffer: &mut [u8]) -> Option<usize> {
+        if self.has_stopped { None } else { self.raft.write_rejection(buffer) }
+    }
+
     /// See [`Raft::need_copies`].
     pub const fn need_copies(&mut self, copies: u8) {
         self.raft.need_copies(copies);

@@ -1,6 +1,7 @@
 //! A node's options, and their validation.
 
 use crate::configuration::{Address, MAX_MEMBERS, MEMBER_BYTES_MAX, MIN_DATAGRAM};
+use crate::congestion::WindowBounds;
 use crate::log::{LogError, MIN_LOG_SLOTS};
 use crate::types::{ClusterId, NodeId, Ticks};
 
@@ -139,8 +140,8 @@ pub struct Options {
     pub timing: Timing,
     /// The largest datagram that this node receives or sends, in bytes.
     pub datagram: u16,
-    /// The maximum bytes of unacknowledged entries per follower. Must not be zero. With `alloc`, a
-    /// follower that catches up from the storage may have eight times as many.
+    /// The maximum bytes of entries that a follower was sent and has not stored yet. Must not be zero.
+    /// Congestion control decides how many of them are in the network.
     pub window_bytes: usize,
     /// The maximum number of snapshot chunks sent per heartbeat, to all followers together. Must
     /// not be zero.
@@ -193,6 +194,11 @@ impl Options {
             None => self.timing.election_min,
             Some(_) => self.timing.election_min.max(self.timing.promise_duration()),
         }
+    }
+
+    /// The limits of the congestion window for a follower that takes datagrams of this size.
+    pub(crate) fn window_bounds(&self, datagram: u16) -> WindowBounds {
+        WindowBounds { datagram, tolerance: Ticks(self.timing.heartbeat.0 / 4) }
     }
 
     pub(crate) fn check(&self, others: &[NodeId], capacity: usize) -> Result<(), SetupError> {

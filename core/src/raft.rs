@@ -55,7 +55,6 @@ mod snapshots;
 mod storage;
 
 // What all chapters share.
-mod congestion;
 mod invariant;
 mod latency;
 mod link;

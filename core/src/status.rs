@@ -383,8 +383,7 @@ pub struct ProgressStatus {
     pub next: Index,
     /// The number of unacknowledged entries, or of chunks during a snapshot transfer.
     pub in_flight: u32,
-    /// Their total size; at most one datagram above [`Limits::window_bytes`], or eight times that
-    /// while the follower catches up from a server's storage.
+    /// Their total size; at most one datagram above [`Limits::window_bytes`].
     pub in_flight_bytes: u32,
     /// The smoothed round trip, if one was measured.
     pub round_trip: Option<Ticks>,

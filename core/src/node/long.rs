@@ -1,7 +1,7 @@
 //! Commands that exceed one entry, on nodes with a heap.
 //!
-//! The leader appends such a command in parts, one command at a time. It keeps only two windows of
-//! them uncommitted, so that short commands get in between. Members collect the parts as they apply
+//! The leader appends such a command in parts, one command at a time. It keeps pace with the network,
+//! and at most two windows of them uncommitted, so that short commands get in between. Members collect the parts as they apply
 //! them, and the command takes effect with the last one.
 
 mod gate;
@@ -20,7 +20,7 @@ use crate::message::Want;
 use crate::raft::ClientRequest;
 use crate::status::{RoleName, count};
 use crate::storage::Storage;
-use crate::types::{EntryId, Index, SessionId, Term};
+use crate::types::{ClientId, EntryId, Index, SessionId, Term};
 use crate::varint;
 use gate::Gate;
 use parts::{PART_OVERHEAD, Piece};
@@ -149,6 +149,12 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             || self.has_proposed(session, sequence)
             || self.running(session, sequence).is_some();
         is_known && self.receive_request(from, request).is_ok()
+    }
+
+    /// Whether the request that this client has just made gets `Busy`, so that it will be repeated.
+    #[must_use]
+    pub(crate) fn has_deferred(&self, client: ClientId) -> bool {
+        self.pending.is_deferred(client)
     }
 
     /// The work of a request whose command is being appended.

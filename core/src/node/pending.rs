@@ -286,6 +286,13 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         }
     }
 
+    /// Whether this client is about to be told to try again.
+    #[cfg(feature = "alloc")]
+    pub(super) fn is_deferred(&self, client: ClientId) -> bool {
+        let pending = self.find(client).and_then(|slot| self.slots.get(slot)?.pending.as_ref());
+        pending.is_none_or(|pending| matches!(pending.work, Work::Busy))
+    }
+
     /// Makes a command wait for another entry. Without its client, the whole table is searched.
     #[cfg(feature = "alloc")]
     pub(super) fn move_entry(

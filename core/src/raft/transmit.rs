@@ -166,8 +166,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 let appended = self.matched_with_leader();
                 let durable = self.durability.durable_last();
                 if original != 0 || appended > durable {
-                    // The retransmission is answered next, and the rest once it is durable.
-                    let awaited_index = if original == 0 { appended } else { Index::ZERO };
+                    // The retransmission is answered next, and the rest as it becomes durable.
+                    let awaited_index = if original == 0 { durable.next() } else { Index::ZERO };
                     let rest = PendingReply::Matched { echo, awaited_index, original: 0 };
                     self.queue_reply(peer, rest);
                 }

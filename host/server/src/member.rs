@@ -345,8 +345,20 @@ impl<M: ThreadMachine> Member<M> {
         } else if self.on_client_datagram(from, datagram, out) {
             return;
         }
-        if let Err(error) = self.reorder.receive(&mut self.node, from, datagram) {
-            self.on_dropped(from, datagram, error, out);
+        match self.reorder.receive(&mut self.node, from, datagram) {
+            Ok(true) => self.reject_now(out),
+            Ok(false) => {}
+            Err(error) => self.on_dropped(from, datagram, error, out),
+        }
+    }
+
+    /// Answers each append that has come too early, as TCP does (RFC 5681, section 4.2).
+    #[cold]
+    fn reject_now(&mut self, out: &mut dyn Outbox) {
+        if let Some(leader) = self.remote_leader()
+            && let Some(length) = self.node.write_rejection(&mut self.outgoing)
+        {
+            self.send_outgoing(leader, length, out);
         }
     }
 

@@ -269,8 +269,8 @@ impl<M: ThreadMachine> Server<M> {
         self
     }
 
-    /// Sets how many bytes of entries may be in flight to one follower, and eight times as many while it
-    /// catches up from the disk.
+    /// Sets how many bytes of entries a follower may have been sent without having stored them. The
+    /// default is 4 MiB. Congestion control decides how many of them are in the network.
     pub const fn window(mut self, bytes: usize) -> Self {
         self.settings.window_bytes = bytes;
         self

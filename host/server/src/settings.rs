@@ -125,7 +125,7 @@ impl Default for Settings {
             log_bytes: 16 << 20,
             log_entries: 1 << 19,
             // Twice as much could overflow a follower's socket under Linux's default limits.
-            window_bytes: 128 << 10,
+            window_bytes: 4 << 20,
             command_bytes: COMMAND_BYTES,
             // No cap: congestion control finds the rate.
             snapshot_chunks: u16::MAX,

@@ -41,7 +41,7 @@ pub fn the_first_chunk_goes_alone() {
 
 /// The bytes in flight are limited by the configured window, here at its boundary.
 pub fn chunks_on_their_way_keep_to_the_window() {
-    for window in [1, 2, 5] {
+    for window in [1, 2, 3] {
         let mut bench = behind(window);
         let first = chunks(&mut bench)[0].0;
         answer(&mut bench, first, 1, 0);
@@ -61,42 +61,34 @@ pub fn a_lost_chunk_is_sent_again_alone() {
     let first = chunks(&mut bench)[0].0;
     answer(&mut bench, first, 1, 0);
     let sent = chunks(&mut bench);
+    answer(&mut bench, sent[3].0, 5, 0);
+    let sent = chunks(&mut bench);
     assert_eq!(sent.len(), 8);
     // The first of them is missing; one and two others have arrived.
     for (place, taken) in [(1, 0b10), (2, 0b110)] {
-        answer(&mut bench, sent[place].0, 1, taken);
+        answer(&mut bench, sent[place].0, 5, taken);
         assert_eq!(numbers(&mut bench), [0; 0], "it may have been overtaken");
     }
-    answer(&mut bench, sent[3].0, 1, 0b1110);
-    assert_eq!(numbers(&mut bench), [1]);
+    answer(&mut bench, sent[3].0, 5, 0b1110);
+    assert_eq!(numbers(&mut bench), [5]);
     // Replies to earlier datagrams do not cause a third copy.
-    answer(&mut bench, sent[4].0, 1, 0b11110);
+    answer(&mut bench, sent[4].0, 5, 0b11110);
     assert_eq!(numbers(&mut bench), [0; 0]);
 }
 
-/// RFC 5681: loss shrinks the congestion window, which then grows by one in each round trip without
-/// loss.
+/// The congestion window doubles without loss, and after one falls below what has arrived.
 pub fn after_a_loss_fewer_chunks_are_on_their_way() {
-    let mut bench = behind(10);
+    let mut bench = behind(20);
     let first = chunks(&mut bench)[0].0;
     answer(&mut bench, first, 1, 0);
     let sent = chunks(&mut bench);
-    assert_eq!(sent.len(), 10, "the window");
-    // The first is lost, and resent.
-    answer(&mut bench, sent[3].0, 1, 0b1110);
-    let again = chunks(&mut bench);
-    let mut upto = 11;
-    answer(&mut bench, again[0].0, upto, 0);
-    assert!(count(&bench) >= upto + 10, "there are chunks enough for the window");
-    let mut before = 0;
-    for _round in 0..2 {
-        let sent = chunks(&mut bench);
-        assert!(sent.len() < 10, "{} chunks are on their way", sent.len());
-        assert!(sent.len() > before, "{} follow {before} that were taken", sent.len());
-        before = sent.len();
-        upto = sent[before - 1].1 + 1;
-        answer(&mut bench, sent[before - 1].0, upto, 0);
-    }
+    assert_eq!(sent.len(), 4);
+    answer(&mut bench, sent[3].0, 5, 0);
+    let sent = chunks(&mut bench);
+    assert_eq!(sent.len(), 8);
+    // The first two are lost.
+    answer(&mut bench, sent[7].0, 5, 0b1111_1100);
+    assert_eq!(numbers(&mut bench), [5, 6, 13, 14, 15]);
 }
 
 /// After a timeout, one chunk is sent as a probe, and again after the next timeout.
@@ -107,18 +99,17 @@ pub fn after_a_silence_one_chunk_is_tried_at_a_time() {
         bench.raft.tick(HEARTBEAT);
         assert_eq!(numbers(&mut bench), [chunk]);
     }
-    answer(&mut bench, first + 1, 1, 0);
+    // The heartbeats have taken numbers too.
+    answer(&mut bench, first + 6, 1, 0);
     let sent = chunks(&mut bench);
-    assert_eq!(sent.len(), 8);
-    // All of them are lost.
+    assert_eq!(sent.len(), 2, "of four, only one has arrived");
+    // Both are lost.
     bench.raft.tick(HEARTBEAT);
     let probe = chunks(&mut bench);
     assert_eq!(probe.iter().map(|(_, chunk)| *chunk).collect::<heapless::Vec<_, 8>>(), [1]);
-    // Once one arrives, the chunks sent before it are resent, with half the window.
+    // Once one arrives, the chunk sent before it is resent.
     answer(&mut bench, probe[0].0, 2, 0);
-    assert_eq!(numbers(&mut bench), [2, 3, 4, 5, 6, 7]);
-    answer(&mut bench, probe[0].0 + 6, 8, 0);
-    assert_eq!(numbers(&mut bench)[..2], [8, 9]);
+    assert_eq!(numbers(&mut bench), [2, 3]);
 }
 
 /// Likewise if everything sent was acknowledged: a new chunk is not sent twice.

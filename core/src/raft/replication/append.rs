@@ -27,7 +27,7 @@ use crate::wire::{self, FULL_HEADER_BYTES, HEADER_BYTES, Header};
 /// The entries of an append.
 struct Run<'a> {
     from: Index,
-    /// The entry after the last.
+    /// The last entry.
     upto: Index,
     bytes: &'a [u8],
     /// Whether the follower's window had room for entries.
@@ -36,6 +36,15 @@ struct Run<'a> {
         expect(dead_code, reason = "no entries are read from storage")
     )]
     may_send: bool,
+}
+
+/// The entries of an append that was sent, and the length of its datagram.
+#[derive(Clone, Copy)]
+pub(super) struct Sent {
+    pub(super) from: Index,
+    /// The last entry.
+    pub(super) upto: Index,
+    pub(super) length: usize,
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
@@ -95,7 +104,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return None;
         }
         let length = written?;
-        self.on_append_sent(peer, number, has_entries.then_some((from, upto)));
+        self.on_append_sent(peer, number, has_entries.then_some(Sent { from, upto, length }));
         if length > usize::from(SAFE_DATAGRAM) {
             self.on_large_sent(peer, number, length, is_heartbeat);
         }
@@ -188,14 +197,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let may_send = match progress.probe {
             Probe::Ready => is_behind,
             Probe::Sent => false,
-            #[cfg(feature = "alloc")]
-            Probe::No if progress.has_backlog() => {
-                is_behind && progress.backlog.is_some_and(|backlog| backlog.may_send())
-            }
-            Probe::No => {
-                let in_flight =
-                    self.log.bytes_between(progress.oldest_in_flight.previous(), next.previous());
-                is_behind && in_flight < self.options.window_bytes
+            Probe::No | Probe::Tail => {
+                // Stored entries could fill the follower's log faster than it applies them.
+                let room =
+                    if progress.has_backlog() { self.log.capacity_bytes() / 4 } else { usize::MAX };
+                is_behind
+                    && progress.congestion.may_send(link.sizes.datagram)
+                    && progress.unacknowledged_bytes(&self.log)
+                        < self.options.window_bytes.min(room)
             }
         };
         if !may_send {
@@ -229,17 +238,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Records an append as in flight.
     #[cfg_attr(target_pointer_width = "64", inline(always))]
-    pub(super) fn on_append_sent(
-        &mut self,
-        peer: usize,
-        number: u64,
-        sent: Option<(Index, Index)>,
-    ) {
+    pub(super) fn on_append_sent(&mut self, peer: usize, number: u64, sent: Option<Sent>) {
         let last = self.log.last().index;
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(progress) = leader.progress.get_mut(peer) else { return };
         progress.is_heartbeat_due = false;
-        if let Some((from, upto)) = sent {
+        if let Some(Sent { from, upto, length }) = sent {
             if from < progress.next {
                 count(&mut self.counters.repeats);
             }
@@ -250,10 +254,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
             #[cfg(feature = "alloc")]
             if let Some(backlog) = &mut progress.backlog {
-                backlog.on_sent(number, self.now);
+                backlog.on_sent(length);
             }
+            let datagram = self.links.get(peer).map_or(0, |link| link.sizes.datagram);
+            let bytes = u16::try_from(length).unwrap_or(datagram);
+            progress.congestion.on_sent(number, bytes, datagram, self.now);
         }
-        if sent.is_some() || leader.read_round.is_some() {
+        if sent.is_some() || leader.read_round.is_some() || progress.probe == Probe::Tail {
             // A reply is expected, so start the retransmission timer.
             let now = self.now;
             let bounds = TimeoutBounds::new(&self.options.timing, self.latency.round_trip());

@@ -70,7 +70,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
         if matched > matched_before && !append.run.is_empty() {
             // Acknowledge the new entries once they are durable.
-            self.queue_ack(peer, number, matched);
+            let is_due = self.is_receipt_due(matched_before, matched);
+            self.queue_ack(peer, number, if is_due { Index::ZERO } else { matched });
         } else if !append.run.is_empty() {
             self.on_retransmission(peer, number);
         } else if !self.has_pending_rejection(peer) {
@@ -80,12 +81,31 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
+    /// Whether another datagram's worth of entries now waits for our disk. We then answer at once,
+    /// with what is durable so far. Such a *receipt* only shows the leader that they have left the
+    /// network.
+    fn is_receipt_due(&self, before: Index, matched: Index) -> bool {
+        let durable = self.durability.durable_last();
+        let datagrams =
+            |upto| self.log.bytes_between(durable, upto).checked_div(self.options.datagram.into());
+        before > durable && datagrams(matched) > datagrams(before)
+    }
+
     /// Whether this append cannot be a very late one, from before a restart and from when we were
     /// still a member. Such appends do not arrive with consecutive numbers.
     fn is_fresh_append(&self, number: u64) -> bool {
         !self.own_membership.is_restarted()
             || matches!(&self.role, Role::Follower(follower)
                 if follower.newest_append > 0 && follower.newest_append + 1 == number)
+    }
+
+    /// Writes the rejection of the last append, before the next one can replace it. The leader
+    /// counts rejections to learn how much arrives after a gap.
+    #[cfg(feature = "alloc")]
+    pub(crate) fn write_rejection(&mut self, buffer: &mut [u8]) -> Option<usize> {
+        let Role::Follower(Follower { leader: Some(peer), .. }) = self.role else { return None };
+        let is_due = self.has_pending_rejection(peer) && self.durability.is_hard_durable();
+        if is_due && !self.is_poisoned() { self.encode_reply(peer, buffer) } else { None }
     }
 
     /// Whether a mismatch reply is still unsent. The leader sends a heartbeat with each attempt,
@@ -100,11 +120,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(in crate::raft) fn queue_ack(&mut self, peer: usize, echo: u64, awaited_index: Index) {
         let waiting = self.links.get(peer).and_then(|link| link.pending_reply);
-        let (awaited_index, original) = match waiting {
-            Some(PendingReply::Matched { awaited_index: earlier, original, .. }) => {
-                (awaited_index.min(earlier), original)
+        let (echo, awaited_index, original) = match waiting {
+            Some(PendingReply::Matched { echo: other, awaited_index: earlier, original }) => {
+                (echo.max(other), awaited_index.min(earlier), original)
             }
-            Some(_) | None => (awaited_index, 0),
+            Some(_) | None => (echo, awaited_index, 0),
         };
         self.queue_reply(peer, PendingReply::Matched { echo, awaited_index, original });
     }

@@ -128,8 +128,12 @@ impl<const N: usize> Leader<N> {
     }
 }
 
+/// What a follower is expected to receive in one round trip, if the window allows that.
+pub(crate) const USUAL_WINDOW_BYTES: usize = 128 << 10;
+
 /// A sentinel above every index, for a term whose first entry does not fit the log yet.
 pub(crate) const NO_ENTRY: Index = Index(u64::MAX);
+
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Handles an append reply of the current term.
     ///
@@ -163,6 +167,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             progress.path.on_reply(reply.echo, is_rejected);
         }
 
+        progress.on_arrival(
+            reply.echo,
+            is_rejected,
+            self.options.window_bounds(link.sizes.datagram),
+            now,
+        );
+
         match reply.outcome {
             // Success: raise `matchIndex` and `nextIndex`, and try to commit.
             AppendOutcome::Matched(matched) | AppendOutcome::Committed { matched, .. } => {
@@ -184,7 +195,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 }
                 #[cfg(feature = "alloc")]
                 if has_advanced && let Some(oldest) = backlog_from {
-                    self.on_backlog_ack(peer, reply.echo, oldest);
+                    self.on_backlog_ack(peer, oldest);
                 }
                 self.on_matched(peer, has_advanced);
                 if let AppendOutcome::Committed { committed, .. } = reply.outcome {
@@ -220,11 +231,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Whether this follower was heard recently, needs no compacted entry, and lags by at most
-    /// `bytes`.
+    /// `bytes`. Most of that may wait for its disk, but little may wait for a slow link.
     pub(in crate::raft) fn keeps_up(&self, peer: usize, bytes: usize) -> bool {
         let Some(progress) = self.role.progress(peer) else { return false };
         let lacking = self.log.bytes_between(progress.matched, self.last_sendable_index(peer));
+        let unsent = self.log.bytes_between(progress.next.previous(), self.commit);
         matches!(progress.catch_up, CatchUp::Log)
+            && unsent <= USUAL_WINDOW_BYTES
             && !self.is_witness_at(peer)
             && progress.matched >= self.log.base().index
             && self.is_alive(progress)

@@ -6,6 +6,8 @@ use super::bursts::Bursts;
 use super::path_mtu::PathMtu;
 use super::timer::{RetransmissionTimer, TimeoutBounds};
 use super::write_delay::WriteDelay;
+use crate::congestion::{Arrived, Congestion, WindowBounds};
+use crate::log::{Log, Memory};
 use crate::options::Timing;
 use crate::raft::reads::read_index::Asked;
 use crate::raft::snapshots::compaction::Wait;
@@ -40,6 +42,8 @@ pub(crate) struct Progress {
     /// Whether a transfer of leadership to it has failed, so that the others are tried first.
     pub(crate) has_failed_to_succeed: bool,
     pub(crate) timer: RetransmissionTimer,
+    /// Limits the entries and chunks that are in the network. Other messages bypass it.
+    pub(crate) congestion: Congestion,
     /// Until then every datagram repeats the previous run, because a loss was seen.
     pub(crate) lossy_until: Ticks,
     /// The last datagram before a timeout whose cause is not known yet; otherwise zero. A reply to
@@ -76,6 +80,8 @@ pub(crate) struct Progress {
 pub(crate) enum Probe {
     /// Pipelined, up to the window.
     No,
+    /// The same after a timeout. Heartbeats ask for the last entry sent, until there is progress.
+    Tail,
     /// One datagram may be sent.
     Ready,
     /// The probe was sent. A reply or a timeout allows the next.
@@ -97,6 +103,7 @@ impl Progress {
             needs_wait: false,
             has_failed_to_succeed: false,
             timer: RetransmissionTimer::new(),
+            congestion: Congestion::NEW,
             lossy_until: Ticks(0),
             timed_out_number: 0,
             write_delay: WriteDelay::NONE,
@@ -142,6 +149,23 @@ impl Progress {
         core::mem::replace(&mut self.timed_out_number, 0) != echo
     }
 
+    /// Tells congestion control what a reply to datagram `echo` proves. A rejection proves only that
+    /// one, and an acceptance all since the last resend.
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
+    pub(crate) fn on_arrival(
+        &mut self,
+        echo: u64,
+        is_rejected: bool,
+        path: WindowBounds,
+        now: Ticks,
+    ) {
+        let arrived = match is_rejected {
+            true => Arrived::Bytes(path.datagram.into()),
+            false => Arrived::After(self.resent_after.min(echo.saturating_sub(1))),
+        };
+        self.congestion.on_reply(echo, arrived, path, now);
+    }
+
     /// The current bounds of its retransmission timeout.
     #[inline]
     pub(crate) fn timeout_bounds(&self, now: Ticks, bounds: TimeoutBounds) -> TimeoutBounds {
@@ -162,12 +186,27 @@ impl Progress {
         false
     }
 
-    /// The entry that a heartbeat checks for. While a large datagram's fate is unknown, this is the
-    /// last entry sent, so that the reply reveals a loss.
+    /// The entry that a heartbeat checks for. While the last entry sent is in doubt, it is that one,
+    /// so that the reply reveals a loss.
     #[inline]
     pub(crate) fn heartbeat_prev(&self) -> Index {
-        let is_asked = self.path.unconfirmed != 0 && self.catch_up.is_by_appends();
+        let is_asked = self.is_tail_in_doubt() && self.catch_up.is_by_appends();
         if is_asked { self.matched.max(self.next.previous()) } else { self.matched }
+    }
+
+    /// Whether a large datagram's fate is unknown, or several have timed out.
+    pub(crate) fn is_tail_in_doubt(&self) -> bool {
+        self.path.unconfirmed != 0 || self.probe == Probe::Tail
+    }
+
+    /// The size of the entries that it was sent and has not stored, whether they are in the network
+    /// or wait for its disk.
+    pub(crate) fn unacknowledged_bytes<M: Memory>(&self, log: &Log<M>) -> usize {
+        #[cfg(feature = "alloc")]
+        if let Some(backlog) = &self.backlog {
+            return backlog.unacknowledged_bytes;
+        }
+        log.bytes_between(self.oldest_in_flight.previous(), self.next.previous())
     }
 
     /// Handles an acknowledgement, and returns whether it raised `matched`.
@@ -186,6 +225,14 @@ impl Progress {
         self.oldest_in_flight = self.oldest_in_flight.max(matched.next());
         self.next = self.next.max(matched.next());
         true
+    }
+
+    /// Handles a timeout with several datagrams of entries unacknowledged. They may only be waiting
+    /// for the follower's disk, so heartbeat `number` asks for them before any is resent.
+    pub(crate) const fn ask_for_tail(&mut self, number: u64) {
+        self.probe = Probe::Tail;
+        self.is_heartbeat_due = true;
+        self.write_delay.on_retransmission(number);
     }
 
     /// Handles a timeout: resends from `oldest_in_flight`, one datagram at a time until a reply

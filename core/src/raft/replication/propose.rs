@@ -76,18 +76,37 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.propose_at_level(FIRST_LEVEL, write)
     }
 
-    /// Whether a part of a long command may be appended. If not, compaction becomes due.
+    /// Whether a part of a long command may be appended. If the log is too full, compaction becomes
+    /// due.
     ///
     /// Parts wait on the leader, and would take all freed space before any client could retry a
     /// short command.
     #[cfg(feature = "alloc")]
     pub(crate) fn admit_part(&mut self) -> bool {
+        if self.is_network_behind() {
+            return false;
+        }
         let has_room = self.log.has_spare_room(self.entry_limit);
         if !has_room {
             count(&mut self.counters.log_full);
             self.log.mark_full();
         }
         has_room
+    }
+
+    /// Whether a new entry would wait for a round trip before it is sent to a server that its commit
+    /// needs.
+    #[cfg(feature = "alloc")]
+    fn is_network_behind(&self) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        let voters = self.alive(leader).intersection(self.quorums.peers());
+        let servers = voters.difference(self.witnesses).difference(leader.unavailable);
+        let with_room = servers.intersection(leader.followers_with(|progress| {
+            let unsent = self.log.bytes_between(progress.next.previous(), self.log.last().index);
+            u32::try_from(unsent)
+                .is_ok_and(|it| it < progress.congestion.window(self.options.datagram))
+        }));
+        with_room != servers && !self.quorums.has_quorum(with_room)
     }
 
     /// Like `propose_with`, for a command of the given level. The entry records it, so that an

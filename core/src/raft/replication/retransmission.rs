@@ -1,8 +1,8 @@
 //! Heartbeats (section 5.2), and the retransmission of appends that were not acknowledged.
 //!
 //! The paper retries an RPC until it is answered. Here each follower has a timer, set from its
-//! measured round trip as in TCP. When it expires, sending resumes at the oldest unacknowledged
-//! entry.
+//! measured round trip as in TCP. When it expires, the unacknowledged entries are resent if they fit
+//! one datagram. Otherwise a heartbeat asks where the follower's log ends.
 
 use rand_core::Rng;
 
@@ -59,6 +59,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             // This follower's retransmission timer has expired.
             progress.timer.stop();
             progress.timer.back_off();
+            self.pending_sends.insert(peer);
+            let is_pipelined =
+                matches!(progress.probe, Probe::No | Probe::Tail) && !link.sizes.is_witness();
+            if is_pipelined && progress.unacknowledged_bytes(&self.log) > link.sizes.datagram.into()
+            {
+                progress.ask_for_tail(link.number.saturating_add(1));
+                continue;
+            }
             if let CatchUp::Snapshot(chunks) = &mut progress.catch_up {
                 count(&mut self.counters.retransmissions);
                 chunks.on_timeout(link.number);
@@ -76,7 +84,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
             progress.is_heartbeat_due |=
                 is_round || !progress.has_in_flight() || progress.path.is_suspected();
-            self.pending_sends.insert(peer);
         }
         while let Some(peer) = narrowed.first() {
             narrowed.remove(peer);

@@ -1,25 +1,23 @@
 //! The storage as a second source of entries.
 //!
 //! With a long log, the log in memory is only a cache, and a lagging follower costs disk space
-//! instead of the clients' time. Its appends, probes and retransmissions are the usual ones. Two
-//! things differ: entries that the memory has dropped are read after all other work, and the window
-//! may grow, so that the follower gains on a busy leader.
+//! instead of the clients' time. Its appends, probes and retransmissions are the usual ones, except
+//! that entries which the memory has dropped are read after all other work.
 
 use rand_core::Rng;
 
-use super::append::run_limit;
+use super::append::{Sent, run_limit};
 use super::backlog::{ANY_TERM, Backlog};
 use super::path_mtu::SAFE_DATAGRAM;
 use super::progress::{Probe, Progress};
 use crate::log::Memory;
 use crate::message::Append;
 use crate::raft::Raft;
-use crate::raft::congestion::{WindowBounds, largest_window};
 use crate::raft::role::Role;
 use crate::raft::snapshots::send::CatchUp;
 use crate::seal::Seal;
 use crate::storage::{Storage, StoredEntries};
-use crate::types::{EntryId, Index, Ticks};
+use crate::types::{EntryId, Index};
 use crate::wire::body::{self, Kind};
 use crate::wire::writer::Writer;
 use crate::wire::{self, Header};
@@ -53,11 +51,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// The entry that a heartbeat names, if the follower is served from the storage. Our base would
     /// be rejected, and the rejection would replace the follower's pending acknowledgement. So it
-    /// is the start of the log, unless a large append is in doubt.
+    /// is the start of the log, unless the last entry sent is in doubt.
     pub(super) fn stored_heartbeat_prev(&self, progress: &Progress) -> Option<EntryId> {
         self.floor.filter(|floor| floor.index < progress.next)?;
         match &progress.backlog {
-            Some(backlog) if progress.path.unconfirmed != 0 => Some(backlog.last_sent),
+            Some(backlog) if progress.is_tail_in_doubt() => Some(backlog.last_sent),
             Some(_) => Some(EntryId::default()),
             None => self.is_next_stored(progress).then(EntryId::default),
         }
@@ -79,34 +77,18 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// The follower's backlog, which begins now if it has none.
     fn backlog_mut(&mut self, peer: usize) -> Option<&mut Backlog> {
-        let usual = self.window_bounds(peer)?.usual;
-        Some(self.role.progress_mut(peer)?.backlog.get_or_insert(Backlog::new(usual)))
+        Some(self.role.progress_mut(peer)?.backlog.get_or_insert_with(Backlog::new))
     }
 
-    fn window_bounds(&self, peer: usize) -> Option<WindowBounds> {
-        let bytes = self.options.window_bytes;
-        let path = &self.role.progress(peer)?.path;
-        let datagram = self.links.get(peer)?.sizes.datagram.min(path.limit).max(1);
-        let usual = u16::try_from(bytes.div_ceil(datagram.into())).unwrap_or(u16::MAX).max(1);
-        // The follower's disk is probably like ours.
-        let tolerance = Ticks(self.options.timing.heartbeat.0 / 4).plus(self.write_time());
-        Some(WindowBounds { usual, most: largest_window(bytes, datagram), tolerance })
-    }
-
-    /// Handles a reply to datagram `echo` that has raised `matched`. Before it, the oldest entry in
-    /// flight was `oldest`.
-    pub(super) fn on_backlog_ack(&mut self, peer: usize, echo: u64, oldest: Index) {
-        let now = self.now;
+    /// Handles a reply that has raised `matched`. Before it, the oldest entry in flight was `oldest`.
+    pub(super) fn on_backlog_ack(&mut self, peer: usize, oldest: Index) {
         let base = self.log.base().index;
-        let end = self.last_sendable_index(peer);
-        let Some(bounds) = self.window_bounds(peer) else { return };
         let Some(progress) = self.role.progress_mut(peer) else { return };
-        if progress.matched >= base && progress.next > end {
+        if progress.matched >= base {
             progress.backlog = None;
         }
         let Some(backlog) = &mut progress.backlog else { return };
-        let acked = progress.oldest_in_flight.since(oldest);
-        backlog.on_ack(echo, acked, progress.next.since(oldest), bounds, now);
+        backlog.on_ack(progress.next.since(progress.oldest_in_flight), progress.next.since(oldest));
     }
 
     /// Writes the follower's next append, if one is due and the storage has its entries at hand.
@@ -183,7 +165,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let is_alone = number == progress.resent_after.saturating_add(1);
         let is_probe = progress.probe == Probe::Ready && !is_alone;
         self.backlog_mut(peer)?.last_sent = last;
-        self.on_append_sent(peer, number, Some((from, last.index)));
+        self.on_append_sent(peer, number, Some(Sent { from, upto: last.index, length }));
         if length > usize::from(SAFE_DATAGRAM) {
             // Only a heartbeat reveals that a large probe was lost.
             self.on_large_sent(peer, number, length, is_probe);

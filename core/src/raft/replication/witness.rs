@@ -10,6 +10,7 @@
 
 use rand_core::Rng;
 
+use super::append::Sent;
 use super::leader::Leader;
 use super::progress::Probe;
 use super::progress::Progress;
@@ -307,7 +308,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let route = self.route_as(link, self.is_append_tagged(link, progress));
         let written = self.seal_to(peer, route, &Message::Append(append), buffer);
         let number = self.links.get(peer)?.number;
-        self.on_append_sent(peer, number, has_advanced.then_some((from, shown.index)));
+        let sent = has_advanced.then_some(Sent { from, upto: shown.index, length: 0 });
+        self.on_append_sent(peer, number, sent);
         self.pending_sends.remove(peer);
         written
     }

@@ -2,12 +2,10 @@
 //! to send next.
 //!
 //! A reply names the first missing chunk and carries a bitmap of later ones received, so losses are
-//! repaired selectively. `congestion` limits the chunks in flight; after a timeout the limit is
-//! one.
+//! repaired selectively. The follower's congestion window limits the chunks in flight; at the start
+//! and after a timeout the limit is one.
 
-use crate::raft::congestion::CongestionWindow;
-#[cfg(feature = "alloc")]
-use crate::raft::congestion::{WindowBounds, largest_window};
+use crate::raft::replication::progress::Probe;
 use crate::snapshot::SnapshotName;
 use crate::types::Ticks;
 
@@ -35,9 +33,8 @@ pub(crate) struct ChunkProgress {
     answered: u64,
     /// How far sending may run ahead of `from`. One chunk until the first reply.
     window: u32,
-    /// Congestion control.
-    congestion: CongestionWindow,
-
+    /// During a probe, all other chunks in flight count as lost.
+    probe: Probe,
     /// Whether the follower drops the chunks that reach it, because its storage is behind.
     #[cfg(feature = "alloc")]
     is_follower_busy: bool,
@@ -64,8 +61,7 @@ impl ChunkProgress {
             repeated_at: 0,
             answered: 0,
             window: 1,
-            congestion: CongestionWindow::new(),
-
+            probe: Probe::Ready,
             #[cfg(feature = "alloc")]
             is_follower_busy: false,
             progressed_at: now,
@@ -81,7 +77,7 @@ impl ChunkProgress {
     /// Converts a window in bytes to one in chunks.
     pub(crate) fn window(&self, bytes: usize) -> u32 {
         let window = bytes.checked_div(usize::from(self.chunk_bytes)).unwrap_or(1);
-        u32::try_from(window).unwrap_or(u32::MAX).clamp(1, CHUNK_WINDOW)
+        u32::try_from(window).unwrap_or(u32::MAX).max(1)
     }
 
     /// When the follower last accepted a chunk, or was sent one while none was in flight.
@@ -108,40 +104,26 @@ impl ChunkProgress {
         })
     }
 
-    /// The next chunk to send, if the window allows one.
-    pub(crate) fn due(&self) -> Option<u32> {
-        if !self.congestion.may_send() {
+    /// The next chunk to send, if any. `has_room` says whether the congestion window allows one.
+    pub(crate) fn due(&self, has_room: bool) -> Option<u32> {
+        let may_send = match self.probe {
+            Probe::Ready => true,
+            Probe::Sent => false,
+            Probe::No | Probe::Tail => has_room || self.is_idle(),
+        };
+        if !may_send {
             return None;
         }
         let repeated = (self.resend_from..self.resend_end).find(|chunk| self.lacks(*chunk));
-        let window = self.window.saturating_add(self.extra().into());
+        // After a gap, the follower drops all chunks beyond its bitmap.
+        let window = if self.taken == 0 { self.window } else { self.window.min(CHUNK_WINDOW) };
         let is_new = self.next < self.count && self.next - self.from < window;
         repeated.or_else(|| is_new.then_some(self.next))
     }
 
-    /// The chunks that may be in flight beyond the follower's bitmap.
-    const fn extra(&self) -> u16 {
-        #[cfg(feature = "alloc")]
-        return self.congestion.size().saturating_sub(BITMAP);
-        #[cfg(not(feature = "alloc"))]
-        0
-    }
-
-    /// Handles the time of a reply to datagram `echo`, before [`on_reply`](Self::on_reply). A
-    /// configured window of `bytes` may grow only if it fills the bitmap.
-    #[cfg(feature = "alloc")]
-    pub(crate) fn measure_delay(&mut self, echo: u64, upto: u32, bytes: usize, now: Ticks) {
-        if self.window(bytes) == CHUNK_WINDOW && upto > self.from {
-            let most = largest_window(bytes, self.chunk_bytes);
-            let bounds = WindowBounds { usual: BITMAP, most, tolerance: Ticks(0) };
-            self.congestion.measure_delay(echo, bounds, now);
-        }
-    }
-
-    /// Starts timing datagram `number`, which carries a chunk.
-    #[cfg(feature = "alloc")]
-    pub(crate) fn start_timing(&mut self, number: u64, now: Ticks) {
-        self.congestion.start_timing(number, now);
+    /// How many more chunks a reply reports than the follower was known to have.
+    pub(crate) fn news(&self, upto: u32, taken: u64) -> u32 {
+        held(upto, taken).saturating_sub(held(self.from, self.taken))
     }
 
     /// Whether a reply without news is no sign of congestion, so that the timer alone keeps
@@ -149,18 +131,10 @@ impl ChunkProgress {
     #[cfg(feature = "alloc")]
     pub(crate) fn is_busy(&mut self, upto: u32, taken: u64, echo: u64, probe: u64) -> bool {
         let is_same = (upto, taken) == (self.from, self.taken);
-        let is_stuck = is_same && self.congestion.is_probing() && !self.is_complete();
+        let is_stuck = is_same && self.probe != Probe::No && !self.is_complete();
         self.is_follower_busy = is_stuck && (self.is_follower_busy || echo == probe);
         // Waiting for the probe's own reply delays a repair, which pays only in a long transfer.
         self.is_follower_busy || is_stuck && echo < probe && self.from >= CHUNK_WINDOW
-    }
-
-    /// After a loss, goes back to the end of the bitmap: the follower drops all chunks beyond it.
-    #[cfg(feature = "alloc")]
-    fn narrow(&mut self) {
-        self.congestion.narrow_to(BITMAP);
-        self.next = self.next.min(self.from.saturating_add(CHUNK_WINDOW));
-        self.resend_end = self.resend_end.min(self.next);
     }
 
     #[inline(never)]
@@ -169,16 +143,19 @@ impl ChunkProgress {
         bit.is_none_or(|bits| bits & 1 == 0)
     }
 
-    pub(crate) fn on_sent(&mut self, chunk: u32, now: Ticks) {
+    /// Records that `chunk` was sent in datagram `number`.
+    pub(crate) fn on_sent(&mut self, chunk: u32, number: u64, now: Ticks) {
         if self.is_idle() {
             self.progressed_at = now;
         }
-        self.congestion.on_sent();
+        if self.probe == Probe::Ready {
+            self.probe = Probe::Sent;
+        }
         let behind = chunk.saturating_add(1);
         if (self.resend_from..self.resend_end).contains(&chunk) {
             self.resend_from = behind;
+            self.repeated_at = number.saturating_sub(1);
         }
-
         self.next = self.next.max(behind);
     }
 
@@ -198,28 +175,15 @@ impl ChunkProgress {
         window: u32,
     ) -> bool {
         // A chunk that was overtaken is acknowledged with the echo of the newest one.
-        let is_overtaken = echo == self.answered && held(upto, taken) > held(self.from, self.taken);
+        let is_overtaken = echo == self.answered && self.news(upto, taken) > 0;
         if echo <= self.answered && !is_overtaken || upto > self.count {
             return false;
         }
         self.answered = echo;
-        let is_probing = self.congestion.is_probing();
+        let is_probing = core::mem::replace(&mut self.probe, Probe::No) != Probe::No;
         self.window = window;
         let has_advanced = upto != self.from || taken != self.taken;
-        let acknowledged = held(upto, taken).saturating_sub(held(self.from, self.taken));
-        self.congestion.on_ack(acknowledged, BITMAP);
-        if echo <= self.repeated_at && upto >= self.resend_end {
-            // The gaps closed before any retransmission arrived.
-            self.congestion.on_reordered();
-        }
-        if upto < self.from || upto == self.next {
-            self.congestion.forget();
-        }
         // A follower that has lost its chunks starts over.
-        #[cfg(feature = "alloc")]
-        if upto < self.from {
-            self.narrow();
-        }
         self.next = if upto < self.from { upto } else { self.next.max(upto) };
         self.from = upto;
         self.taken = taken;
@@ -231,22 +195,10 @@ impl ChunkProgress {
         let lost_end = if is_probing { self.next } else { upto.saturating_add(top) };
         let is_lost = is_probing || top > REORDERED;
         if is_lost && echo > self.repeated_at && lost_end > upto {
+            self.next = self.next.min(upto.saturating_add(CHUNK_WINDOW));
             self.resend_from = upto;
             self.resend_end = lost_end.min(self.next);
             self.repeated_at = sent;
-            if !is_probing {
-                let lost = (upto..self.resend_end).filter(|chunk| self.lacks(*chunk)).count();
-                let lost = u32::try_from(lost).unwrap_or(u32::MAX);
-                #[cfg(feature = "alloc")]
-                let lost = lost.saturating_add((self.next - upto).saturating_sub(CHUNK_WINDOW));
-                self.congestion.on_lost(lost);
-            } else if acknowledged > 0 {
-                // The probe has arrived, but earlier chunks have not. A follower that always answers
-                // late, such as one that sleeps, shows a loss only in this way.
-                self.congestion.on_lost(0);
-            }
-            #[cfg(feature = "alloc")]
-            self.narrow();
         }
         has_advanced
     }
@@ -266,7 +218,7 @@ impl ChunkProgress {
         self.resend_from = first;
         self.resend_end = first.saturating_add(1);
         self.repeated_at = sent;
-        self.congestion.on_timeout();
+        self.probe = Probe::Ready;
     }
 
     /// The offset and length of a chunk.
@@ -276,16 +228,12 @@ impl ChunkProgress {
 
     /// The state to include in a fingerprint.
     pub(crate) fn fingerprint_words(&self) -> impl Iterator<Item = u64> {
-        let Self { name, from, taken, next, resend_from, resend_end, window, congestion, .. } =
-            *self;
+        let Self { name, from, taken, next, resend_from, resend_end, window, probe, .. } = *self;
         let newest = self.answered.max(self.repeated_at);
-        let window = window.saturating_add(self.extra().into());
-        let numbers =
-            [from, next, resend_from, resend_end, window, self.back_off.into()].map(u64::from);
-        [name.last.index.0, taken, newest]
-            .into_iter()
-            .chain(numbers)
-            .chain(congestion.fingerprint_words())
+        let probe = [Probe::Ready, Probe::Sent].map(|state| u32::from(probe == state));
+        let numbers = [from, next, resend_from, resend_end, window, self.back_off.into()];
+        let numbers = numbers.into_iter().chain(probe).map(u64::from);
+        [name.last.index.0, taken, newest].into_iter().chain(numbers)
     }
 }
 
@@ -297,7 +245,6 @@ fn held(upto: u32, taken: u64) -> u32 {
 
 /// The number of chunks that one reply covers.
 pub(crate) const CHUNK_WINDOW: u32 = u64::BITS;
-const BITMAP: u16 = 64;
 
 /// Reordering threshold: a missing chunk counts as lost once the acknowledged ones reach further
 /// than this past it.
@@ -307,41 +254,20 @@ const REORDERED: u32 = 3;
 mod tests {
     use super::*;
 
-    /// Sends a window of 11 chunks and then a probe. Returns the window after a reply that lacks
-    /// the last few chunks.
-    fn window_after_a_late_reply(lacking: u32) -> u16 {
-        let name = SnapshotName { length: 100_000, ..SnapshotName::default() };
-        let mut chunks = ChunkProgress::new(name, 1000, Ticks(0)).unwrap();
-        chunks.on_sent(0, Ticks(0));
-        chunks.on_reply(1, 1, 0, 1, 64);
-        while let Some(chunk) = chunks.due() {
-            chunks.on_sent(chunk, Ticks(0));
-        }
-        chunks.on_timeout(12);
-        chunks.on_sent(1, Ticks(0));
-        chunks.on_reply(13, 12 - lacking, 0, 13, 64);
-        chunks.congestion.size()
-    }
-
-    #[test]
-    fn a_loss_that_shows_only_after_a_timeout_halves_the_window() {
-        assert_eq!([0, 5].map(window_after_a_late_reply), [22, 8]);
-    }
-
     #[test]
     fn a_follower_is_busy_from_a_probe_that_it_drops_until_it_takes_a_chunk() {
         let name = SnapshotName { length: 100_000, ..SnapshotName::default() };
         let mut chunks = ChunkProgress::new(name, 1000, Ticks(0)).unwrap();
-        chunks.on_sent(0, Ticks(0));
+        chunks.on_sent(0, 1, Ticks(0));
         assert!(chunks.on_reply(1, 70, 0, 1, 64));
-        chunks.on_sent(70, Ticks(0));
+        chunks.on_sent(70, 2, Ticks(0));
         assert!(!chunks.is_busy(70, 0, 2, 2), "only the timer makes it a probe");
         // A heartbeat goes first, as datagram 3.
         chunks.on_timeout(2);
-        chunks.on_sent(70, Ticks(0));
+        chunks.on_sent(70, 4, Ticks(0));
         assert!(!chunks.clone().is_busy(70, 0, 5, 4), "a later one may pass where chunks are lost");
         assert!([(3, 4), (4, 4), (5, 0)].iter().all(|it| chunks.is_busy(70, 0, it.0, it.1)));
-        assert_eq!(chunks.due(), None);
+        assert_eq!(chunks.due(true), None);
         assert!(!chunks.is_busy(71, 0, 6, 6));
     }
 }

@@ -22,11 +22,12 @@
 
 use rand_core::Rng;
 
-use super::chunks::ChunkProgress;
+use super::chunks::{CHUNK_WINDOW, ChunkProgress};
 use super::send::CatchUp;
 use crate::log::Memory;
 use crate::raft::Raft;
 use crate::raft::replication::leader::Leader;
+use crate::raft::replication::leader::USUAL_WINDOW_BYTES;
 use crate::raft::replication::progress::Progress;
 use crate::raft::role::Role;
 use crate::seal::Seal;
@@ -322,7 +323,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// The length of a wait: the longest election timeout, plus twice the expected time to send and
     /// store the snapshot, and then to send the whole log at one window per round trip.
     fn sending_span(&self, peer: usize, chunks: &ChunkProgress) -> Ticks {
-        let window = self.options.window_bytes;
+        let window = self.options.window_bytes.min(USUAL_WINDOW_BYTES);
         let capacity = self.log.capacity_bytes();
         let log = span(to_u64(capacity), self.round_trip(peer), to_u64(window));
         let expected = self.chunks_span(peer, chunks).saturating_add(log);
@@ -342,7 +343,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let sharing = leader.progress.iter().filter(behind).count();
         let count = u64::from(chunks.count());
         let quota = self.expected_chunks();
-        let window = chunks.window(self.options.window_bytes);
+        let window = chunks.window(self.options.window_bytes).min(CHUNK_WINDOW);
         let heartbeat = self.options.timing.heartbeat.0;
         let at_quota = span(count.saturating_mul(to_u64(sharing)), heartbeat, quota);
         let sending = at_quota.max(span(count, self.round_trip(peer), u64::from(window)));

@@ -5,6 +5,7 @@
 use rand_core::Rng;
 
 use super::chunks::ChunkProgress;
+use crate::congestion::Arrived;
 use crate::log::Memory;
 use crate::message::{Chunk, ChunkOutcome, ChunkReply};
 use crate::options::Timing;
@@ -165,10 +166,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// The next chunk for this peer, without its data.
     fn due_chunk(&self, peer: usize) -> Option<Chunk<'static>> {
-        let CatchUp::Snapshot(chunks) = &self.role.progress(peer)?.catch_up else { return None };
+        let progress = self.role.progress(peer)?;
+        let CatchUp::Snapshot(chunks) = &progress.catch_up else { return None };
         let name = chunks.name;
         let chunk_bytes = chunks.chunk_bytes;
-        let number = chunks.due()?;
+        let number =
+            chunks.due(progress.congestion.may_send(self.links.get(peer)?.sizes.datagram))?;
         Some(Chunk { term: self.hard.term, name, chunk_bytes, number, bytes: &[] })
     }
 
@@ -219,12 +222,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let now = self.now;
         let bounds = self.chunk_bounds(peer);
         self.charge_quota(peer);
+        let datagram = self.links.get(peer).map_or(0, |link| link.sizes.datagram);
         let Some(progress) = self.role.progress_mut(peer) else { return };
         let CatchUp::Snapshot(chunks) = &mut progress.catch_up else { return };
-        chunks.on_sent(chunk, now);
-        #[cfg(feature = "alloc")]
-        chunks.start_timing(number, now);
-        let has_more = chunks.due().is_some();
+        chunks.on_sent(chunk, number, now);
+        progress.congestion.on_sent(number, datagram, datagram, now);
+        let has_more = chunks.due(progress.congestion.may_send(datagram)).is_some();
         // Every reply covers all chunks, so keep tracking the first large one until a reply
         // arrives. Otherwise each heartbeat's retry would replace it.
         if length > usize::from(SAFE_DATAGRAM) && progress.path.unconfirmed == 0 {
@@ -240,7 +243,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// The bounds of the timeout for chunks. It must outlast a follower's sleep, because a timeout
-    /// shrinks the window.
+    /// allows only one chunk.
     fn chunk_bounds(&self, peer: usize) -> TimeoutBounds {
         let bounds = self.timeout_bounds();
         let progress = self.role.progress(peer);
@@ -286,6 +289,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             let chunks = *chunks;
             return self.on_reply_for_replaced_snapshot(peer, &chunks, reply.outcome);
         }
+        let news = match reply.outcome {
+            ChunkOutcome::Taken { upto, taken } => chunks.news(upto, taken),
+            ChunkOutcome::TooLarge => 0,
+        };
+        let path = self.options.window_bounds(link.sizes.datagram);
+        let arrived = Arrived::Bytes(news.saturating_mul(path.datagram.into()));
+        progress.congestion.on_reply(reply.echo, arrived, path, now);
         let mut pause = Ticks(0);
         match reply.outcome {
             // Chunks that were still in flight must not end a back-off.
@@ -296,8 +306,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                     progress.path.on_chunk_reply(reply.echo, true);
                     return self.confirm_read(peer, reply.echo);
                 }
-                #[cfg(feature = "alloc")]
-                chunks.measure_delay(reply.echo, upto, window, now);
                 let window = chunks.window(window);
                 let is_first = !chunks.has_begun();
                 let from = chunks.from;

@@ -182,7 +182,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             crate::raft::replication::progress::Probe::No => 0,
             crate::raft::replication::progress::Probe::Ready => 1,
             crate::raft::replication::progress::Probe::Sent => 2,
+            crate::raft::replication::progress::Probe::Tail => 3,
         });
+        progress.congestion.fingerprint_words().into_iter().for_each(|word| hash.add(word));
         hash.add(u64::from(*is_heartbeat_due));
         match catch_up {
             CatchUp::Log => hash.add(0),
@@ -195,7 +197,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         #[cfg(feature = "alloc")]
         if let Some(backlog) = &progress.backlog {
-            backlog.fingerprint_words().for_each(|word| hash.add(word));
+            backlog.fingerprint_words().into_iter().for_each(|word| hash.add(word));
         }
         for asked in [progress.read_in_round, progress.read_waiting] {
             hash.add(asked.map_or(0, |asked| asked.number));

@@ -162,15 +162,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             CatchUp::Snapshot(chunks) => chunks.in_flight(),
             CatchUp::Log => (
                 progress.next.since(progress.oldest_in_flight),
-                self.log
-                    .bytes_between(progress.oldest_in_flight.previous(), progress.next.previous()),
+                progress.unacknowledged_bytes(&self.log),
             ),
             CatchUp::NeedsSnapshot => (0, 0),
-        };
-        #[cfg(feature = "alloc")]
-        let bytes = match &progress.backlog {
-            Some(backlog) => backlog.bytes_in_flight(self.options.window_bytes),
-            None => bytes,
         };
         (u32::try_from(count).unwrap_or(u32::MAX), u32::try_from(bytes).unwrap_or(u32::MAX))
     }

@@ -23,26 +23,27 @@ pub struct Reorder {
 }
 
 impl Reorder {
-    /// Passes a member's datagram to the node.
+    /// Passes a member's datagram to the node. Returns whether it is an append that came too early.
     #[inline]
     pub fn receive<M: StateMachine>(
         &mut self,
         node: &mut HostNode<M>,
         from: Endpoint,
         datagram: &[u8],
-    ) -> Result<(), Dropped> {
+    ) -> Result<bool, Dropped> {
         let last = node.raft().last().index;
         node.step(from, datagram)?;
         if datagram.len() >= LARGE_BYTES && node.raft().last().index == last {
-            self.keep(datagram, node.raft().term(), last);
-        } else if !self.early.is_empty() {
+            return Ok(self.keep(datagram, node.raft().term(), last));
+        }
+        if !self.early.is_empty() {
             self.replay(node, from);
         }
-        Ok(())
+        Ok(false)
     }
 
     #[cold]
-    fn keep(&mut self, datagram: &[u8], term: Term, last: Index) {
+    fn keep(&mut self, datagram: &[u8], term: Term, last: Index) -> bool {
         if std::mem::replace(&mut self.term, term) != term {
             self.early.clear();
         }
@@ -54,7 +55,9 @@ impl Reorder {
             if self.early.len() > MAX_KEPT {
                 self.early.pop_last();
             }
+            return true;
         }
+        false
     }
 
     #[cold]
@@ -78,8 +81,8 @@ impl Reorder {
 
 /// Smaller appends repeat earlier entries by themselves after a loss.
 const LARGE_BYTES: usize = 600;
-/// Enough for a window of 1 MiB.
-const MAX_KEPT: usize = 1024;
+/// Enough for the default window.
+const MAX_KEPT: usize = 4096;
 
 #[cfg(test)]
 mod tests {
@@ -102,7 +105,7 @@ mod tests {
     /// Offers appends of term 2 to a log that ends at index 10.
     fn keeping(prevs: impl IntoIterator<Item = u64>) -> Reorder {
         let mut reorder = Reorder::default();
-        prevs.into_iter().for_each(|prev| reorder.keep(&append(2, prev), Term(2), Index(10)));
+        prevs.into_iter().for_each(|prev| _ = reorder.keep(&append(2, prev), Term(2), Index(10)));
         reorder
     }
 

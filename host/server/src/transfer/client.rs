@@ -17,6 +17,7 @@ use coracle::{
     ClientDropped, ClientEvent, Fate, NodeId, Outcome, Refusal, StartError, Ticket, Ticks,
 };
 
+use super::flight::Path;
 use super::{CommandId, Echo, FULL_BYTES, Step, TransferReply, encode, with_hints};
 use crate::datagram::seal::FastChecksum;
 use crate::failure::{Reason, Why};
@@ -38,6 +39,8 @@ pub struct LongClient {
 /// The state beside the core's client.
 struct Transfer {
     now: Ticks,
+    /// As of the last confirmation, for the next transfer.
+    path: Path,
     /// The operation's first request number, and its latest request with the time of sending.
     first: u64,
     latest: Option<(Header, Ticks)>,
@@ -118,7 +121,8 @@ impl LongClient {
     /// Drops the buffers of the last operation, and takes those of the next.
     pub fn restart(&mut self, upload: Option<Vec<u8>>) {
         let upload = upload.map(Upload::new);
-        *self.transfer = Transfer { upload, ..Transfer::new(self.transfer.now) };
+        *self.transfer =
+            Transfer { upload, path: self.transfer.path, ..Transfer::new(self.transfer.now) };
     }
 
     /// The encoded ticket of the command whose outcome is unknown. A long command has one only with
@@ -303,7 +307,7 @@ impl LongClient {
         if let Some((latest, at)) = transfer.latest.filter(|_| index == 0 && is_wanted && is_free) {
             // The reply to an earlier request says only that the server is slow.
             let round_trip = if request == latest.number { now.since(at) } else { MAX_GUESS };
-            transfer.download = Download::new(from, serial, total, round_trip, now);
+            transfer.download = Download::new(from, serial, total, transfer.path, round_trip, now);
             transfer.upload.iter_mut().for_each(Upload::pause);
         }
         let Some(download) = transfer.download.as_mut().filter(|it| it.serial == serial) else {
@@ -314,6 +318,7 @@ impl LongClient {
             return Err(ClientDropped::Stale);
         };
         download.add(index, piece, now);
+        transfer.path = download.flight.path;
         if download.flight.count() > transfer.most_fetched {
             transfer.most_fetched = download.flight.count();
             transfer.progress = Some(download.progress());
@@ -340,6 +345,7 @@ impl Transfer {
     const fn new(now: Ticks) -> Self {
         Self {
             now,
+            path: Path::NEW,
             first: u64::MAX,
             latest: None,
             full_from: u64::MAX,
@@ -421,11 +427,11 @@ impl Transfer {
         if let TransferReply::Gone { serial } = report {
             self.download.take_if(|download| download.serial == serial);
         }
-        if let Some(upload) = &mut self.upload
-            && upload.on_report(from, echo, report, bitmap, now)
-        {
+        let Some(upload) = &mut self.upload else { return };
+        if upload.on_report(from, echo, report, bitmap, self.path, now) {
             self.progress = Some(upload.progress());
         }
+        self.path = upload.path().unwrap_or(self.path);
     }
 
     fn refuse(&mut self, limit: usize, by: Option<NodeId>) -> Answer<'static> {

@@ -2,7 +2,7 @@ use coracle::internal::ClientInternals;
 use coracle::internal::wire::MAX_NUMBER;
 use coracle::{ClientDropped, ClientEvent, ClientId, ClusterId, EntryId, Epoch, Ticket, Ticks};
 
-use super::flight::Flight;
+use super::flight::{Flight, Path};
 use super::*;
 use crate::addressing::{loopback, server};
 use crate::platform::client;
@@ -29,8 +29,15 @@ fn the_largest_part_and_piece_fit_a_full_request() {
 }
 
 #[test]
-fn only_lost_items_are_sent_again() {
-    let mut flight = Flight::new(1000, WINDOW, Ticks(100_000), Ticks(0));
+fn only_lost_items_are_sent_again_and_the_next_transfer_starts_at_full_speed() {
+    let (path, first) = transfer_with_loss(Path::NEW);
+    let (_, second) = transfer_with_loss(path);
+    assert!(first <= 29 && second <= 22, "{first} and {second} round trips");
+}
+
+/// Sends 1,000 items and loses every tenth datagram. Returns the path, and the round trips.
+fn transfer_with_loss(path: Path) -> (Path, usize) {
+    let mut flight = Flight::new(1000, path, Ticks(100_000), Ticks(0));
     let (mut now, mut sent, mut lost, mut rounds) = (Ticks(0), 0, 0, 0);
     while !flight.is_complete() {
         let mut arrived = Vec::new();
@@ -43,12 +50,12 @@ fn only_lost_items_are_sent_again() {
         flight.confirm(arrived, now);
     }
     assert_eq!(sent, 1000 + lost);
-    assert!(rounds <= 22, "{rounds}");
+    (flight.path, rounds)
 }
 
 #[test]
 fn a_silent_peer_gets_retries_until_the_flight_stalls() {
-    let mut flight = Flight::new(1, WINDOW, Ticks(1000), Ticks(0));
+    let mut flight = Flight::new(1, Path::NEW, Ticks(1000), Ticks(0));
     assert_eq!((flight.poll(Ticks(0)), flight.poll(Ticks(0))), (Some(0), None));
     let retry = flight.deadline(Ticks(0));
     assert!(retry < flight.stalls_at());

@@ -16,8 +16,8 @@ use crate::settings::sizes::{LogArguments, STORE_KEYS, parse_buffer_size, parse_
 pub struct LimitArguments {
     #[command(flatten)]
     log: LogArguments,
-    /// Maximum unacknowledged bytes per follower; eight times as many while it catches up
-    #[arg(long, value_name = "BYTES", default_value = "128KiB", value_parser = parse_buffer_size)]
+    /// Maximum bytes that a follower was sent and has not stored yet
+    #[arg(long, value_name = "BYTES", default_value = "4MiB", value_parser = parse_buffer_size)]
     window: usize,
     /// Maximum size of a command or an answer, up to 64MiB. For commands the leader's setting applies
     #[arg(long, value_name = "BYTES", default_value = "1088KiB", value_parser = parse_command_size)]

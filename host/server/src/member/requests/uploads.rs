@@ -32,6 +32,8 @@ struct Upload {
     state: State,
     heard_at: Ticks,
     owes_report: bool,
+    /// Whether the node was busy when it got this request. The client's next offer delivers it again.
+    is_deferred: bool,
     gate_id: Option<u64>,
 }
 
@@ -105,6 +107,7 @@ impl Uploads {
             state,
             heard_at: now,
             owes_report: false,
+            is_deferred: false,
             gate_id: None,
         })
     }
@@ -114,6 +117,7 @@ impl Uploads {
         match self.find(sender.route.client) {
             Some(upload) if upload.sender.number > sender.number => true,
             Some(upload) if upload.offer == Offer { after: upload.offer.after, ..offer } => {
+                upload.is_deferred &= upload.sender.number == sender.number;
                 (upload.sender, upload.offer) = (sender, offer);
                 (upload.heard_at, upload.owes_report) = (now, true);
                 true
@@ -127,6 +131,7 @@ impl Uploads {
                     state,
                     heard_at: now,
                     owes_report: true,
+                    is_deferred: false,
                     gate_id: None,
                 })
             }
@@ -215,11 +220,10 @@ impl Uploads {
         delays: Delays<'_, M>,
         report: Reports<'_>,
     ) -> bool {
-        let (before, mut is_waiting) = (self.all.len(), false);
+        let (mut has_delivered, mut is_waiting) = (false, false);
         self.all.retain_mut(|upload| {
-            let Upload { sender, offer, state: State::Whole(bytes), gate_id, .. } = upload else {
-                return true;
-            };
+            let Upload { sender, offer, state, gate_id, is_deferred, .. } = upload;
+            let (State::Whole(bytes), false) = (state, *is_deferred) else { return true };
             let is_next = is_next(offer, node);
             let held = Held { bytes, is_next, id: gate_id };
             if offer.command.is_some() && delays(node, held) || !is_next {
@@ -242,12 +246,14 @@ impl Uploads {
                 log_dropped(sender.at, error);
             }
             node.propose_parts();
+            has_delivered = true;
             if offer.id != 0 {
                 report(*sender, TransferReply::Complete { moved: node.parts_proposed() }, &[]);
+                *is_deferred = node.has_deferred(sender.route.client);
             }
-            false
+            *is_deferred
         });
-        self.all.len() < before
+        has_delivered
     }
 
     /// Grants memory in order of arrival. A command gets none before its predecessor is proposed, or

@@ -7,8 +7,8 @@ use coracle::Ticks;
 use super::saturate;
 use super::upload::MAX_GUESS;
 use crate::limits::{DATAGRAM_BYTES, MAX_COMMAND_BYTES};
-use crate::transfer::flight::Flight;
-use crate::transfer::{PART_BYTES, Step, WINDOW, part_range};
+use crate::transfer::flight::{Flight, Path};
+use crate::transfer::{PART_BYTES, Step, part_range};
 
 pub struct Download {
     pub from: SocketAddr,
@@ -24,13 +24,14 @@ impl Download {
         from: SocketAddr,
         serial: u32,
         total: usize,
+        path: Path,
         waited: Ticks,
         now: Ticks,
     ) -> Option<Self> {
         (total <= MAX_COMMAND_BYTES + usize::from(DATAGRAM_BYTES)).then(|| Self {
             from,
             serial,
-            flight: Flight::new(total.div_ceil(PART_BYTES), WINDOW, waited.min(MAX_GUESS), now),
+            flight: Flight::new(total.div_ceil(PART_BYTES), path, waited.min(MAX_GUESS), now),
             bytes: vec![0; total],
         })
     }
@@ -77,7 +78,7 @@ mod tests {
 
     #[test]
     fn duplicates_do_not_postpone_a_stall_and_retransmission_slows_down_after_one() {
-        let mut download = Download::new(loopback(1), 1, 1, Ticks(1), Ticks(0)).unwrap();
+        let mut download = Download::new(loopback(1), 1, 1, Path::NEW, Ticks(1), Ticks(0)).unwrap();
         let stall = download.flight.stalls_at();
         download.resume_if_stalled(Ticks(stall.0 - 1));
         assert!(download.is_stalled(stall));

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use coracle::Ticks;
 
 use super::saturate;
-use crate::transfer::flight::Flight;
+use crate::transfer::flight::{Flight, Path};
 use crate::transfer::{CommandId, Offer, PART_BYTES, Step, TransferReply, WINDOW, part_range};
 
 pub struct Upload {
@@ -57,6 +57,11 @@ impl Upload {
 
     pub const fn is_exposed(&self) -> bool {
         self.is_exposed
+    }
+
+    /// What it has learned about the path.
+    pub fn path(&self) -> Option<Path> {
+        self.grant.as_ref().map(|grant| grant.flight.path)
     }
 
     /// Whether the request with this number belongs to the upload.
@@ -120,6 +125,7 @@ impl Upload {
         echo: u64,
         report: TransferReply,
         bitmap: &[u8],
+        path: Path,
         now: Ticks,
     ) -> bool {
         let Some((_, offered_at)) = self.offered else { return false };
@@ -128,7 +134,7 @@ impl Upload {
         let confirmed = match report {
             TransferReply::Granted { serial, window, upto } => {
                 if self.grant.as_ref().is_none_or(|it| it.serial != serial && it.echo < echo) {
-                    let flight = Flight::new(parts, WINDOW, round_trip, now);
+                    let flight = Flight::new(parts, path, round_trip, now);
                     self.grant = Some(Grant { to: from, serial, echo, flight, is_sending: false });
                     self.grants += 1;
                 }

@@ -12,10 +12,10 @@ use crate::support::network::{BAD, CALM, FAR, LOSSY, NARROW, SHUFFLED};
 fn one_after_the_other() {
     let cases = [
         ("calm", CALM, [1184, 245, 7907]),
-        ("with loss", LOSSY, [1503, 328, 10_107]),
-        ("with much loss", BAD, [2511, 465, 19_687]),
-        ("far away", FAR, [1619, 265, 13_226]),
-        ("shuffled", SHUFFLED, [1511, 351, 8615]),
+        ("with loss", LOSSY, [1444, 290, 10_055]),
+        ("with much loss", BAD, [2500, 417, 20_301]),
+        ("far away", FAR, [1697, 267, 14_008]),
+        ("shuffled", SHUFFLED, [1313, 252, 8536]),
         ("on a narrow path", NARROW, [6338, 1247, 32_512]),
     ];
     keep_to_budgets(&cases, |conditions, seed| {

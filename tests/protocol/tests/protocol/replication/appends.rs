@@ -100,24 +100,43 @@ fn a_follower_that_refuses_the_same_entries_twice_gets_them_when_the_timer_runs_
 }
 
 #[test]
-fn a_follower_that_answers_and_takes_nothing_gets_one_datagram_at_a_time() {
+fn after_a_timeout_a_follower_is_asked_for_the_last_entry_before_several_are_resent() {
     let mut bench = leader(&wide());
-    let (term, last) = (bench.raft.term().0, bench.raft.last().index.0);
-    for _ in 0..4 {
-        bench.propose(&[7; 100]);
-    }
+    let (term, before) = (bench.raft.term().0, bench.raft.last());
+    let last = (0..4).map(|_| bench.propose(&[7; 100])).last().unwrap();
     let sent = bench.drive();
     bench.accepts(&sent, ONE);
     assert_eq!(reached(&sent, THREE).1, 4);
-    let mut sent = Sent::new();
-    while length(&sent) == 0 {
-        sent = bench.pass(Ticks(1));
+    let mut asked = Vec::new();
+    for _ in 0..2 * HEARTBEAT.0 {
+        let sent = bench.pass(Ticks(1));
+        bench.accepts(&sent, ONE);
+        assert_eq!(reached(&sent, THREE).1, 0);
+        let questions = sent.appends_to(THREE).filter(|(_, append)| append.prev == last);
+        asked.extend(questions.map(|(number, _)| number));
+        // Its disk is slow.
+        asked
+            .last()
+            .into_iter()
+            .for_each(|echo| _ = bench.hears(THREE, matched(term, *echo, before.index.0)));
     }
-    assert_eq!(reached(&sent, THREE).1, 1, "nothing was heard");
-    bench.hears(THREE, matched(term, sent.append_number_to(THREE).unwrap(), last));
-    assert_eq!(reached(&bench.drive(), THREE).1, 0);
-    bench.hears(THREE, matched(term, sent.append_number_to(THREE).unwrap(), last + 1));
-    assert_eq!(reached(&bench.drive(), THREE).1, 3);
+    assert!(asked.len() >= 2);
+    // It has restarted, and lost them.
+    bench.hears(THREE, mismatch(term, *asked.last().unwrap(), before));
+    assert_eq!(reached(&bench.drive(), THREE), (last.index, 4));
+}
+
+#[test]
+fn a_receipt_makes_room_in_the_network_and_commits_nothing() {
+    let mut bench = leader(&wide());
+    let (term, before) = (bench.raft.term().0, bench.raft.last().index);
+    (0..12).for_each(|_| _ = bench.propose(&[7; 100]));
+    let mut sent = bench.drive();
+    assert_eq!(reached(&sent, THREE).1, 6, "as many bytes as four full datagrams");
+    bench.hears(THREE, matched(term, sent.append_number_to(THREE).unwrap(), before.0));
+    sent = bench.drive();
+    assert_eq!(reached(&sent, THREE), (bench.raft.last().index, 6));
+    assert_eq!(bench.raft.commit(), before);
 }
 
 /// The number of entries in the latest datagram to node 3.

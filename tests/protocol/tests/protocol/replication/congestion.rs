@@ -1,163 +1,108 @@
-//! The congestion window of a follower that catches up. As in TCP, it doubles every round trip until the
-//! first loss, is then halved, and grows by one per round trip after that.
+//! The congestion window, on a path that answers one flight at a time. `tests/product/tests/load` has
+//! real members on narrow links.
 
-// The module is private, and these tests need `std`.
-#[path = "../../../../../core/src/raft/congestion.rs"]
-mod window;
-
-use std::collections::HashMap;
-
-#[cfg(feature = "alloc")]
 use coracle::Ticks;
-use window::CongestionWindow;
-#[cfg(feature = "alloc")]
-use window::{WindowBounds, largest_window};
+use coracle::internal::{Arrived, Congestion, WindowBounds};
 
-/// Sends as many chunks as allowed, and returns their number.
-fn burst(window: &mut CongestionWindow) -> u32 {
-    let sent = (0..1000).take_while(|_| {
-        let may_send = window.may_send();
-        if may_send {
-            window.on_sent();
+struct Path {
+    congestion: Congestion,
+    number: u64,
+    now: u64,
+    round_trip: u64,
+    /// The time for one datagram, and the most datagrams that the path and its queue hold.
+    each: u64,
+    holds: u64,
+    /// One in this many is lost at random.
+    loses_every: u64,
+}
+
+impl Path {
+    const fn new() -> Self {
+        let (holds, loses_every) = (u64::MAX, u64::MAX);
+        Self {
+            congestion: Congestion::NEW,
+            number: 0,
+            now: 0,
+            round_trip: 100_000,
+            each: 0,
+            holds,
+            loses_every,
         }
-        may_send
-    });
-    sent.count().try_into().unwrap()
-}
+    }
 
-/// The chunks sent in each round trip, without loss and with one reply each.
-fn bursts(window: &mut CongestionWindow, rounds: usize) -> Vec<u32> {
-    let round = |_| {
-        let sent = burst(window);
-        (0..sent).for_each(|_| window.on_ack(1, 64));
+    /// Sends a whole window in each round, but at most 500 datagrams, and returns their sizes in datagrams.
+    fn rounds(&mut self, count: usize) -> Vec<u64> {
+        (0..count).map(|_| self.round()).collect()
+    }
+
+    fn round(&mut self) -> u64 {
+        let (first, start) = (self.number, self.now);
+        while self.congestion.may_send(BOUNDS.datagram) && self.number < first + 500 {
+            self.number += 1;
+            self.congestion.on_sent(self.number, BOUNDS.datagram, BOUNDS.datagram, Ticks(start));
+        }
+        let sent = self.number - first;
+        for place in 1..=sent.min(self.holds) {
+            self.now = start + self.round_trip.max(place * self.each);
+            if (first + place) % self.loses_every != 0 {
+                self.reply(first + place, BOUNDS.datagram);
+            }
+        }
+        // A later datagram reveals what was lost at the end.
+        self.reply(self.number, 0);
         sent
-    };
-    (0..rounds).map(round).collect()
-}
+    }
 
-#[test]
-fn the_first_chunk_goes_alone_and_then_the_number_doubles_up_to_a_limit() {
-    assert_eq!(bursts(&mut CongestionWindow::new(), 6), [1, 11, 22, 44, 64, 64]);
-}
-
-#[test]
-fn after_a_loss_half_as_many_leave_and_one_more_in_each_round_trip() {
-    let mut window = CongestionWindow::new();
-    bursts(&mut window, 3);
-    assert_eq!(burst(&mut window), 44);
-    (0..40).for_each(|_| window.on_ack(1, 64));
-    // By then the window could be 64.
-    window.on_lost(4);
-    assert_eq!(bursts(&mut window, 4), [32, 33, 34, 35]);
-    // Whatever the loss, one chunk may be sent at once.
-    for _ in 0..10 {
-        burst(&mut window);
-        window.on_lost(0);
-        assert_eq!(burst(&mut window), 1);
+    fn reply(&mut self, echo: u64, bytes: u16) {
+        self.congestion.on_reply(echo, Arrived::Bytes(bytes.into()), BOUNDS, Ticks(self.now));
     }
 }
 
 #[test]
-fn what_was_lost_is_on_its_way_no_longer() {
-    let mut window = CongestionWindow::new();
-    assert_eq!(bursts(&mut window, 1), [1]);
-    assert_eq!(burst(&mut window), 11);
-    window.on_lost(9);
-    // Two are still in flight, with a window of five.
-    assert_eq!(burst(&mut window), 3);
-    window.forget();
-    assert_eq!(burst(&mut window), 5);
+fn the_window_doubles_while_it_is_used() {
+    assert_eq!(Path::new().rounds(9), [4, 8, 16, 32, 64, 128, 256, 500, 500]);
 }
 
 #[test]
-fn after_a_silence_one_chunk_is_tried_whose_answer_may_be_that_of_a_heartbeat() {
-    let mut window = CongestionWindow::new();
-    bursts(&mut window, 3);
-    burst(&mut window);
-    window.on_timeout();
-    assert!(window.is_probing());
-    assert_eq!(burst(&mut window), 1);
-    let mut heartbeat = window;
-    window.on_ack(1, 64);
-    assert!(!window.is_probing());
-    assert_eq!(burst(&mut window), 45, "nothing was lost");
-    heartbeat.on_ack(0, 64);
-    assert_eq!(burst(&mut heartbeat), 22, "the chunk was");
+fn on_a_full_path_it_rests_below_what_fits_and_probes_ever_more_rarely() {
+    let sizes = Path { holds: 24, ..Path::new() }.rounds(200);
+    assert_eq!(sizes[..10], [4, 8, 16, 32, 21, 21, 21, 21, 42, 21]);
+    let probes: Vec<_> = (0..sizes.len()).filter(|round| sizes[*round] > 24).collect();
+    assert_eq!(probes, [3, 8, 17, 34, 67, 132, 197]);
 }
 
-/// Model checkers treat states with equal fingerprints as one.
 #[test]
-fn different_states_have_different_fingerprints() {
-    let (mut known, mut dice) = (HashMap::new(), 1_u64);
-    let mut window = CongestionWindow::new();
-    for _ in 0..3000 {
-        dice = dice.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
-        match dice >> 33 & 15 {
-            0 => window.on_timeout(),
-            1 => window.on_lost(2),
-            it @ 2..8 => window.on_ack(u32::try_from(it).unwrap() - 2, 64),
-            _ => window.on_sent(),
-        }
-        let text = format!("{window:?}");
-        assert_eq!(known.entry(window.fingerprint_words()).or_insert(text.clone()), &text);
+fn it_follows_a_path_that_narrows_or_widens_during_a_long_rest() {
+    let mut path = Path { holds: 24, ..Path::new() };
+    path.rounds(70);
+    path.holds = 8;
+    assert_eq!(path.rounds(10)[9], 7);
+    path.holds = u64::MAX;
+    assert_eq!(path.rounds(75)[74], 500);
+}
+
+#[test]
+fn random_loss_does_not_keep_it_from_growing() {
+    for loses_every in [3, 10, 100] {
+        let sizes = Path { loses_every, ..Path::new() }.rounds(60);
+        assert!(sizes[..30].contains(&500), "{sizes:?}");
+        assert!(sizes[30..].iter().all(|size| *size > 250), "{sizes:?}");
     }
-    assert!(known.len() > 100);
 }
 
 #[test]
-fn chunks_that_were_only_reordered_do_not_shrink_the_window() {
-    let mut window = CongestionWindow::new();
-    bursts(&mut window, 5);
-    window.on_lost(1);
-    window.on_reordered();
-    assert_eq!(bursts(&mut window, 1), [64]);
+fn it_never_falls_below_two_datagrams() {
+    let mut path = Path { holds: 0, ..Path::new() };
+    assert_eq!(path.rounds(50).into_iter().min(), Some(2));
 }
 
-/// The datagrams sent in round trips of these lengths, with a usual window of 64.
-#[cfg(feature = "alloc")]
-fn timed_bursts(window: &mut CongestionWindow, round_trips: &[u64], tolerance: u64) -> Vec<u32> {
-    let bounds =
-        WindowBounds { usual: 64, most: largest_window(64_000, 1000), tolerance: Ticks(tolerance) };
-    let round = |round_trip: &u64| {
-        let sent = burst(window);
-        assert_eq!(u32::from(window.in_flight()), sent);
-        window.start_timing(1, Ticks(0));
-        window.measure_delay(1, bounds, Ticks(*round_trip));
-        (0..sent).for_each(|_| window.on_ack(1, 64));
-        sent
-    };
-    round_trips.iter().map(round).collect()
-}
-
-#[cfg(feature = "alloc")]
 #[test]
-fn the_window_exceeds_its_usual_size_only_while_the_path_shows_no_queue() {
-    let sizes = |round_trips: &[u64], tolerance| {
-        timed_bursts(&mut CongestionWindow::with_size(64), round_trips, tolerance)
-    };
-    assert_eq!(sizes(&[100; 5], 0), [64, 128, 256, 512, 512]);
-    assert_eq!(sizes(&[100, 124, 125, 150, 151, 151], 0), [64, 128, 256, 256, 256, 208]);
-    assert_eq!(sizes(&[100, 151, 151], 30), [64, 128, 256], "it waits for a disk");
+fn a_deep_queue_is_not_filled() {
+    // The path carries 100 datagrams in its round trip.
+    let mut path = Path { each: 1000, ..Path::new() };
+    let largest = path.rounds(30).into_iter().max().unwrap();
+    // Twice that, and 128 KiB.
+    assert!((200..=331).contains(&largest), "{largest}");
 }
 
-#[cfg(feature = "alloc")]
-#[test]
-fn after_a_loss_a_large_window_doubles_back_to_half_of_its_size_and_then_grows_by_an_eighth() {
-    let mut window = CongestionWindow::with_size(64);
-    timed_bursts(&mut window, &[100; 3], 0);
-    assert_eq!(window.size(), 512);
-    window.on_lost(1);
-    window.restart_at(64);
-    assert_eq!(timed_bursts(&mut window, &[100; 5], 0), [64, 128, 256, 288, 324]);
-}
-
-#[cfg(feature = "alloc")]
-#[test]
-fn reordering_restores_no_more_of_the_window_than_the_follower_has_kept() {
-    let mut window = CongestionWindow::with_size(64);
-    timed_bursts(&mut window, &[100; 3], 0);
-    window.on_lost(1);
-    window.narrow_to(64);
-    window.on_reordered();
-    assert_eq!(timed_bursts(&mut window, &[100; 3], 0), [64, 72, 81]);
-}
+const BOUNDS: WindowBounds = WindowBounds { datagram: 1000, tolerance: Ticks(10_000) };

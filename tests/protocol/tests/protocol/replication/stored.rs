@@ -59,11 +59,11 @@ fn a_follower_beyond_the_memory_catches_up_without_a_snapshot() {
     assert_eq!((snapshots(&leader), leader.node.raft().counters().chunks_sent), (0, 0));
 }
 
-/// The configured window is one datagram here, and the quota one chunk per heartbeat.
+/// That is one datagram here, and the quota is one chunk per heartbeat.
 #[test]
-fn the_window_grows_eightfold_without_regard_to_the_quota_and_a_loss_brings_it_back() {
+fn stored_entries_ignore_the_quota_and_take_at_most_a_quarter_of_the_followers_log() {
     let mut one_chunk = options(TWO);
-    one_chunk.snapshot_chunks = 1;
+    (one_chunk.snapshot_chunks, one_chunk.window_bytes) = (1, 1 << 20);
     let mut leader = Scripted::with_options(&one_chunk, voters(3));
     leader.node.storage_mut().floor = Some(EntryId::default());
     fall_silent(&mut leader);
@@ -82,7 +82,7 @@ fn the_window_grows_eightfold_without_regard_to_the_quota_and_a_loss_brings_it_b
         leader.hears(THREE, reply);
         sent = leader.poll();
     }
-    assert_eq!(bursts, [1, 2, 4, 8, 8, 1, 2, 4]);
+    assert_eq!(bursts, [1; 8]);
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn a_follower_below_the_floor_gets_the_stored_snapshot_however_old_and_then_entr
     let end = snapshot_end(&leader);
     leader.node.storage_mut().floor = Some(at(2, end));
     drop_beyond(&mut leader, end + 40).unwrap();
-    let sent = reject(&mut leader, at(2, 8));
+    let sent = leader.beat(&[ONE]);
     let (number, chunk) = sent.chunks_to(THREE).next().unwrap();
     assert_eq!(chunk.name.last, at(2, end));
 
@@ -168,7 +168,7 @@ fn a_follower_gets_a_new_snapshot_if_the_storage_stops_reading_entries_during_it
     let end = snapshot_end(&leader);
     leader.node.storage_mut().floor = Some(at(2, end));
     drop_beyond(&mut leader, end + 40).unwrap();
-    let (number, _) = reject(&mut leader, at(2, 8)).chunks_to(THREE).next().unwrap();
+    let (number, _) = leader.beat(&[ONE]).chunks_to(THREE).next().unwrap();
     leader.node.storage_mut().floor = None;
     leader.poll();
     leader.hears(THREE, matched(2, number, end));

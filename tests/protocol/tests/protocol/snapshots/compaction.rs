@@ -256,7 +256,7 @@ fn a_dead_follower_does_not_use_up_the_chunks_of_one_that_answers() {
 }
 
 #[test]
-fn a_follower_that_has_lost_all_pieces_gets_as_many_at_once_as_before() {
+fn a_follower_that_has_lost_all_pieces_gets_them_again_at_once() {
     let mut bench = behind(12);
     let mut upto = 0;
     for _ in 0..2 {
@@ -265,9 +265,9 @@ fn a_follower_that_has_lost_all_pieces_gets_as_many_at_once_as_before() {
         answer(&mut bench, number, upto, 0);
     }
     let sent = chunks(&mut bench);
-    assert_eq!((upto, sent.len()), (12, 12));
-    answer(&mut bench, sent[0].0, 0, 0);
-    assert_eq!(chunks(&mut bench).len(), 12);
+    assert_eq!((upto, sent.len()), (5, 8));
+    answer(&mut bench, sent[7].0, 0, 0);
+    assert!(chunks(&mut bench).iter().map(|(_, chunk)| *chunk).eq([0, 1]));
 }
 
 #[test]
