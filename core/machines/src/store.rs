@@ -509,6 +509,16 @@ pub enum Query<K = crate::Key> {
     /// The memory and the configured capacity of the node that is asked; answered by `Memory`. Microcontrollers
     /// answer `Lease(None)`.
     Memory,
+    /// Finds a key's place among those with a prefix, in the order of their versions; answered by
+    /// `Place`. Microcontrollers answer as to `List`.
+    Place {
+        /// The prefix.
+        prefix: K,
+        /// The last key of the previous page, if the answers are pages.
+        after: Option<K>,
+        /// The version of the key.
+        version: u64,
+    },
 }
 
 /// The answer to a query, borrowed from the state or from the datagram.
@@ -600,6 +610,16 @@ pub enum Answer<'a> {
         bytes: u64,
         /// The capacity that applies when it leads.
         configured: Capacity,
+    },
+    /// The keys next to a version.
+    Place {
+        /// The number of keys with an earlier version.
+        ahead: u64,
+        /// The latest of those, without its value.
+        #[serde(borrow)]
+        before: Option<Listed<'a>>,
+        /// Whether a key has exactly that version.
+        is_taken: bool,
     },
 }
 

@@ -312,6 +312,7 @@ impl StateMachine for Store {
             Query::List { prefix, after } => {
                 self.list(prefix.as_ref(), after.as_ref().map(AsRef::as_ref))
             }
+            Query::Place { prefix, version, .. } => self.place(prefix.as_ref(), *version),
             Query::Changes { key, is_prefix, from } => {
                 self.changes(key.as_ref(), *is_prefix, *from)
             }

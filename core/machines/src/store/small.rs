@@ -254,7 +254,9 @@ where
                 Answer::Piece(self.read(key.as_ref(), *offset, *version))
             }
             Query::LongRead { key, version } => Answer::Piece(self.read(key.as_ref(), 0, *version)),
-            Query::List { prefix, after } | Query::LongList { prefix, after, .. } => {
+            Query::List { prefix, after }
+            | Query::LongList { prefix, after, .. }
+            | Query::Place { prefix, after, .. } => {
                 self.list(prefix.as_ref(), after.as_ref().map(AsRef::as_ref))
             }
             Query::Changes { from, .. } | Query::LongChanges { from, .. } => self.changes(*from),

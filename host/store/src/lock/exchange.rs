@@ -67,7 +67,15 @@ impl Exchange {
             Ask::Query(query) => {
                 let epoch;
                 let read = transport.fetch(move |reader| {
-                    Ok((reader.ask(&query, |answer| Some(encode(&answer)))?, reader.epoch()))
+                    let mut ask = |query: &_| reader.ask(query, |answer| Some(encode(&answer)));
+                    let answer = match (ask(&query), query) {
+                        // A node that awaits its upgrade can only list the places.
+                        (Err(StoreError::Unsupported), Query::Place { prefix, after, .. }) => {
+                            ask(&Query::List { prefix, after })
+                        }
+                        (answer, _) => answer,
+                    };
+                    Ok((answer?, reader.epoch()))
                 });
                 (*answer, epoch) = read.await?;
                 let answer = postcard::from_bytes(answer)

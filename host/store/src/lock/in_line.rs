@@ -53,7 +53,7 @@ pub(super) struct InLine {
 /// The next step towards the lock.
 #[derive(Debug)]
 enum Goal {
-    /// List the places ahead.
+    /// Find the places ahead.
     Count(Count),
     /// Wait until the place just ahead, with this key and version, is gone.
     Follow(Vec<u8>, u64),
@@ -67,7 +67,7 @@ enum Goal {
     Hold(u64),
 }
 
-/// The part of the queue that has been read.
+/// The part of the queue that has been read. A server counts it all at once, and a board lists it.
 #[derive(Debug, Default)]
 struct Count {
     /// The last key of the previous page.
@@ -180,7 +180,8 @@ impl InLine {
             Goal::Hold(_) => return Err(renew_at.saturating_sub(now)),
             _ if !pause.is_zero() => return Err(pause),
             Goal::Count(count) => {
-                Ask::Query(Query::List { prefix: query_key(line), after: count.after.clone() })
+                let (prefix, after) = (query_key(line), count.after.clone());
+                Ask::Query(Query::Place { prefix, after, version: self.version })
             }
             Goal::Follow(key, _) => Ask::Query(read(key)),
             Goal::Enter => Ask::Query(read(MARKER)),
@@ -263,6 +264,13 @@ impl InLine {
                 if *is_last || keys.is_empty() {
                     return self.decide(now);
                 }
+            }
+            (Goal::Count(count), Answer::Place { ahead, before, is_taken }) => {
+                // One entry creates one place, so the version tells it from all others.
+                count.is_there = *is_taken;
+                count.ahead = usize::try_from(*ahead).unwrap_or(usize::MAX);
+                count.before = before.map(|before| (before.key.to_vec(), before.version));
+                return self.decide(now);
             }
             (Goal::Follow(_, version), Answer::Piece(piece)) => {
                 self.is_settled = piece.is_some_and(|piece| piece.version == *version);

@@ -40,6 +40,21 @@ impl Store {
         Answer::Keys { at: self.version(), is_last, keys: page.items }
     }
 
+    pub(super) fn place(&self, prefix: &[u8], wanted: u64) -> Answer<'_> {
+        let (mut ahead, mut before, mut is_taken) = (0, None::<Listed<'_>>, false);
+        for (key, record) in self.listed(prefix, None) {
+            let version = self.version_of(record);
+            is_taken |= version == wanted;
+            if version < wanted {
+                ahead += 1;
+                if before.is_none_or(|before| before.version < version) {
+                    before = Some(Listed { key, version, value: Shown::Whole(&[]) });
+                }
+            }
+        }
+        Answer::Place { ahead, before, is_taken }
+    }
+
     pub(super) fn long_list(
         &self,
         prefix: &[u8],
