@@ -165,9 +165,8 @@ impl<M: ThreadMachine> Opened<M> {
         let Self { steps, roster, tap, .. } = self;
         let node = Arc::new(live::Node::new(roster, member, steps.traffic().clone(), tap.clone()));
         let (http, staleness) = (arguments.http.clone(), steps.staleness().clone());
-        let listeners = arguments.listeners();
         late::Listener::start("--http", arguments.is_service(), move || {
-            http.start(Some(staleness.clone()), listeners, || Arc::<live::Node>::clone(&node))
+            http.start(Some(staleness.clone()), || Arc::<live::Node>::clone(&node))
         })
     }
 }

@@ -8,7 +8,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coracle_http::internal::{Grant, Peer, Protocol, Stream};
+use coracle_http::internal::{Grant, Lane, Peer, Protocol, Stream};
+use coracle_server::internal::{Admission, Admitted, Class};
 use futures_util::stream::{self, StreamExt as _};
 use http_body_util::{Full, StreamBody};
 use hyper::body::{Frame, Incoming};
@@ -25,8 +26,8 @@ use crate::authority::{MAX_FRAME_BYTES, Repaired};
 use crate::cluster::{CLUSTER_VERSION, VERSION};
 use crate::error::{self, Error, Result};
 use crate::member::EtcdApi;
-use crate::methods::{Call, Format, Method};
-use crate::quota::{MAX_STREAMS, Quota};
+use crate::methods::{Call, Format, Method, Streaming, Unary};
+use crate::quota::{MAX_STREAMS, Quota, StreamKind};
 use crate::{grpc, json};
 
 impl Protocol for EtcdApi {
@@ -36,6 +37,10 @@ impl Protocol for EtcdApi {
 
     fn alpn(&self) -> &'static [&'static str] {
         &["h2", "http/1.1"]
+    }
+
+    fn admission(&self) -> Arc<Admission> {
+        Arc::clone(&self.admission)
     }
 
     fn serve(
@@ -103,7 +108,7 @@ fn builder() -> Builder<TokioExecutor> {
         // Growing windows would let bodies arrive before they have memory.
         .adaptive_window(false)
         .initial_stream_window_size(WINDOW_BYTES)
-        // Up to 2,000 requests wait for memory, and must leave some window to those that have it.
+        // Fewer than 2,000 admitted requests wait for memory, and must leave some window to those that have it.
         .initial_connection_window_size(2048 * WINDOW_BYTES);
     builder
 }
@@ -148,6 +153,7 @@ async fn route(mut call: Call, request: Request<Incoming>) -> Result<Body> {
             return Ok(whole(versions.into()));
         }
         "/health" => {
+            let _admitted = call.member.admission.admit(Class::Probe)?;
             call.member.check_linearizable().await?;
             return Ok(whole(r#"{"health":"true"}"#.into()));
         }
@@ -166,43 +172,75 @@ async fn route(mut call: Call, request: Request<Incoming>) -> Result<Body> {
     if call.needs_leader && *call.member.is_leaderless.borrow() {
         return Err(error::NO_LEADER);
     }
-    let body = request.into_body();
+    let admitted = call.member.admission.admit(method.class())?;
     match method {
-        Method::Unary(unary) => {
-            let limit = if method.is_public() { MAX_PUBLIC_BYTES } else { MAX_BODY_BYTES };
-            let (mut body, _reservation) = select! {
-                biased;
-                read = call.peer.read(body, limit) => read.map_err(unread)?,
-                error = call.revoked() => return Err(error),
-            };
-            if !is_json {
-                body = grpc::message(&body)?;
-            }
-            let response = call.unary(unary, body).await?;
-            if is_json {
-                return Ok(whole(response));
-            }
-            let frames = [Frame::data(response), Frame::trailers(grpc::success())]
-                .map(Ok::<_, tonic::Status>);
-            Ok(Body::new(StreamBody::new(stream::iter(frames))))
-        }
+        Method::Unary(unary) => answer_once(&call, unary, request.into_body(), admitted).await,
+        // The stream owns a guard, so that its connection is never idle, unless anybody may open it.
         Method::Streaming(method) => {
-            let requests = if is_json { json::objects(body) } else { grpc::messages(body) };
-            // The stream owns a guard, so that its connection is never idle, unless anybody may open it.
-            let guards = (anonymous.ok_or_else(|| call.peer.busy()), call.quota.stream()?);
-            let responses = call
-                .streaming(method, requests)
-                .inspect(move |_| {
-                    let _guards = &guards;
-                })
-                .boxed();
-            if !is_json {
-                return Ok(grpc::body(responses));
-            }
-            let lines = responses.map(|it| Ok::<_, Infallible>(Frame::data(json::line(it))));
-            Ok(Body::new(StreamBody::new(lines)))
+            let guard = anonymous.ok_or_else(|| call.peer.busy());
+            answer_in_stream(call, method, request.into_body(), guard)
         }
     }
+}
+
+async fn answer_once(
+    call: &Call,
+    unary: Unary,
+    body: Incoming,
+    mut admitted: Admitted,
+) -> Result<Body> {
+    let (method, is_json) = (Method::Unary(unary), call.format == Format::Json);
+    let is_ordinary = matches!(method.class(), Class::Change | Class::Read);
+    let ticket = is_ordinary.then(|| call.quota.call()).transpose()?;
+    let limit = if method.is_public() { MAX_PUBLIC_BYTES } else { MAX_BODY_BYTES };
+    let (mut body, _reservation) = select! {
+        biased;
+        read = call.peer.read(body, limit, &mut admitted) => read.map_err(unread)?,
+        error = call.revoked() => return Err(error),
+    };
+    if !is_json {
+        body = grpc::message(&body)?;
+    }
+    let mut admitted = Some(admitted).filter(|_| !unary.waits());
+    let response = call.unary(unary, body).await?;
+    if let Some(admitted) = &mut admitted
+        && response.len() <= Lane::EXEMPT_BYTES
+    {
+        // The response to a change must not be dropped. A long one has its own budget.
+        admitted.hold(response.len()).or_else(|it| (!unary.is_read()).ok_or(it))?;
+    }
+    let response = call.peer.attach(response, (admitted, ticket));
+    if is_json {
+        return Ok(whole(response));
+    }
+    let frames = [Frame::data(response), Frame::trailers(grpc::success())];
+    Ok(Body::new(StreamBody::new(stream::iter(frames.map(Ok::<_, tonic::Status>)))))
+}
+
+fn answer_in_stream(
+    call: Call,
+    method: Streaming,
+    body: Incoming,
+    guard: impl Send + 'static,
+) -> Result<Body> {
+    let (kind, watching) = match method {
+        Streaming::Watch | Streaming::Observe => {
+            let why = "this node's connections for watches are all in use: try another node";
+            (StreamKind::Watch, Some(call.peer.watch().ok_or_else(|| Error::exhausted(why))?))
+        }
+        Streaming::KeepAlive => (StreamKind::Lease, None),
+        Streaming::Health => (StreamKind::Health, None),
+    };
+    let (guards, is_json) = ((guard, watching, call.open(kind)?), call.format == Format::Json);
+    let requests = if is_json { json::objects(body) } else { grpc::messages(body) };
+    let responses = call.streaming(method, requests).inspect(move |_| {
+        let _guards = &guards;
+    });
+    if !is_json {
+        return Ok(grpc::body(responses.boxed()));
+    }
+    let lines = responses.boxed().map(|it| Ok::<_, Infallible>(Frame::data(json::line(it))));
+    Ok(Body::new(StreamBody::new(lines)))
 }
 
 /// Returns the token that allows a call, unless it needs none.
@@ -219,7 +257,7 @@ fn authorize(peer: &Peer, headers: &HeaderMap) -> Result<Option<Grant>> {
 fn unread((status, why): (StatusCode, String)) -> Error {
     match status {
         StatusCode::PAYLOAD_TOO_LARGE => error::TOO_LARGE,
-        StatusCode::SERVICE_UNAVAILABLE => Error::new(Code::Unavailable, format!("coracle: {why}")),
+        StatusCode::SERVICE_UNAVAILABLE => error::TOO_MANY_REQUESTS,
         _ => Error::invalid(why),
     }
 }

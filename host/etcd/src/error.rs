@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use coracle_machines::store::{MAX_DELETIONS, MAX_LEASE_KEYS};
 use coracle_server::Failure;
+use coracle_server::internal::Overload;
 use coracle_store::Refusal;
 use coracle_store::internal::mvcc::RevisionError;
 use tonic::Code;
@@ -36,6 +37,7 @@ errors! {
     WRONG_PASSWORD: InvalidArgument, "authentication failed, invalid user ID or password";
     NO_SUCH_LEASE: NotFound, "requested lease not found";
     NO_SPACE: ResourceExhausted, "mvcc: database space exceeded";
+    TOO_MANY_REQUESTS: ResourceExhausted, "too many requests";
     LEASE_EXISTS: FailedPrecondition, "lease already exists";
     NO_AUTHENTICATION: FailedPrecondition, "authentication is not enabled";
     COMPACTED: OutOfRange, "mvcc: required revision has been compacted";
@@ -78,6 +80,13 @@ impl From<Failure> for Error {
             Failure::Refused(_) => NO_LEADER,
             Failure::Unknown(_) => TIMED_OUT,
         }
+    }
+}
+
+impl From<Overload> for Error {
+    fn from(overload: Overload) -> Self {
+        log::debug!("a request of etcd's API is refused: {overload}");
+        TOO_MANY_REQUESTS
     }
 }
 

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_server::internal::HandleInternals;
+use coracle_server::internal::{Class, HandleInternals};
 use coracle_store::Store;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use hyper::{StatusCode, Uri};
@@ -34,6 +34,12 @@ impl EtcdApi {
         };
         let is_meant = |name| rest.is_empty() || rest.strip_prefix('/') == Some(name);
         checks.iter().find(|(name, _)| is_meant(*name))?;
+        let _admitted = match self.admission.admit(Class::Probe) {
+            Ok(admitted) => admitted,
+            Err(overload) => {
+                return Some((StatusCode::SERVICE_UNAVAILABLE, format!("{overload}\n")));
+            }
+        };
         let mut parameters = uri.query().unwrap_or_default().split('&');
         let excluded: Vec<_> =
             parameters.clone().filter_map(|it| it.strip_prefix("exclude=")).collect();

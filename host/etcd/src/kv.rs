@@ -15,6 +15,7 @@ use crate::messages::{
     TxnResponse,
 };
 use crate::range::are_large;
+use crate::search::Searcher;
 use crate::share::Share;
 use crate::transaction::{Program, measure, respond};
 
@@ -131,7 +132,8 @@ impl EtcdApi {
             let view = archive.past(&request.range(), revision)?.view();
             request.answer_within(&share, &view, &ResponseHeader::default())
         };
-        let (answer, header) = self.search(archive, header, revision + 1, answer).await?;
+        let (answer, header) =
+            self.search(Searcher::Range, archive, header, revision + 1, answer).await?;
         Ok(RangeResponse { header: Some(header), ..answer? })
     }
 

@@ -46,6 +46,8 @@ mod lease;
 mod member;
 mod messages;
 mod methods;
+#[cfg(test)]
+mod overload;
 mod quota;
 mod range;
 mod search;

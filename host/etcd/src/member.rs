@@ -5,17 +5,19 @@ use std::time::Duration;
 
 use coracle::Epoch;
 use coracle_machines::store::Response;
-use coracle_server::internal::{HandleInternals, Submission, Submitted};
+use coracle_server::internal::{Admission, HandleInternals, Submission, Submitted};
 use coracle_server::{Handle, HostNode, View};
 use coracle_store::internal::mvcc::{Command, Keyspace as _};
 use coracle_store::{Refusal, Store};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::Code;
 
 use crate::error::{self, Error, Result};
 use crate::feed::{Feeds, position};
 use crate::messages::ResponseHeader;
+use crate::quota::NodeStreams;
+use crate::search::Turns;
 use crate::{COMMAND_BYTES, Options};
 
 /// The state that all connections share.
@@ -27,10 +29,10 @@ pub struct EtcdApi {
     /// Whether no leader has been known for three election timeouts.
     pub is_leaderless: watch::Sender<bool>,
     pub feeds: Feeds,
-    /// Admits one long search at a time. `None` in simulations, which must replay exactly.
-    pub search_turn: Option<Arc<Semaphore>>,
-    /// Likewise for two scans of large ranges.
-    pub scan_turns: Option<Arc<Semaphore>>,
+    pub admission: Arc<Admission>,
+    pub streams: NodeStreams,
+    /// `None` in simulations, which must replay exactly.
+    pub turns: Option<Turns>,
 }
 
 impl EtcdApi {
@@ -38,9 +40,9 @@ impl EtcdApi {
         let (views, view) = watch::channel(None);
         handle.watch(move |view| drop(views.send_replace(Some(view.clone()))));
         let is_leaderless = watch::Sender::new(false);
-        let (feeds, search_turn) = (Feeds::new(handle.clone()), Some(Arc::new(Semaphore::new(1))));
-        let scan_turns = Some(Arc::new(Semaphore::new(2)));
-        Self { handle, options, view, is_leaderless, feeds, search_turn, scan_turns }
+        let (feeds, admission) = (Feeds::new(handle.clone()), handle.admission());
+        let (streams, turns) = (NodeStreams::new(), Some(Turns::new()));
+        Self { handle, options, view, is_leaderless, feeds, admission, streams, turns }
     }
 
     /// Keeps `is_leaderless` current until the member stops.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_http::internal::{Grant, Lane, Peer};
+use coracle_server::internal::Class;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use prost::Message;
 use tokio::select;
@@ -14,7 +15,7 @@ use crate::member::EtcdApi;
 use crate::messages::{
     AuthenticateRequest, AuthenticateResponse, Empty, LeaderResponse, WatchResponse,
 };
-use crate::quota::Quota;
+use crate::quota::{Quota, StreamKind, Ticket};
 use crate::share::Share;
 use crate::stream::Messages;
 use crate::{grpc, watch};
@@ -116,6 +117,20 @@ impl Method {
         }))
     }
 
+    /// How a call counts for the node's admission. A stream counts only until it is open.
+    pub const fn class(self) -> Class {
+        use Unary::*;
+        match self {
+            Self::Unary(Put | DeleteRange | Txn | Compact | Grant | Revoke) => Class::Change,
+            Self::Unary(Range | TimeToLive | Leases | Leader | Defragment)
+            | Self::Streaming(Streaming::Watch | Streaming::Observe) => Class::Read,
+            Self::Unary(Lock | Unlock | Campaign | Proclaim | Resign)
+            | Self::Streaming(Streaming::KeepAlive) => Class::Reserved,
+            Self::Unary(MemberList | Status | Alarm | Authenticate | Health)
+            | Self::Streaming(Streaming::Health) => Class::Probe,
+        }
+    }
+
     /// Patroni 3.0 asks for the member list before it authenticates.
     pub const fn is_public(self) -> bool {
         matches!(
@@ -128,8 +143,13 @@ impl Method {
 
 impl Unary {
     /// Whether it changes nothing, so that its response can be dropped and computed again.
-    const fn is_read(self) -> bool {
+    pub const fn is_read(self) -> bool {
         matches!(self, Self::Range | Self::TimeToLive | Self::Leases | Self::Leader)
+    }
+
+    /// Whether it can wait for any time, and so counts as a stream.
+    pub const fn waits(self) -> bool {
+        matches!(self, Self::Lock | Self::Campaign)
     }
 }
 
@@ -222,6 +242,7 @@ impl Call {
                 let renew = move |request: Result<Bytes>| {
                     let member = Arc::clone(&member);
                     async move {
+                        let _admitted = member.admission.admit(Class::Reserved)?;
                         let response = member.keep_alive(format.decode(request?)?).await?;
                         Ok(response.streamed(format)?.into())
                     }
@@ -258,13 +279,18 @@ impl Call {
         stream::try_unfold((self, responses), next).boxed()
     }
 
+    /// Counts a stream against the limits of its connection and of the node.
+    pub fn open(&self, kind: StreamKind) -> Result<[Ticket; 2]> {
+        Ok([self.quota.stream()?, self.member.streams.open(kind)?])
+    }
+
     fn share(&self, lane: Lane) -> Share {
         Share::new(Arc::clone(&self.peer), lane, self.format.expansion())
     }
 
     /// Runs a call that can wait for any time.
     async fn waiting<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
-        let _ticket = self.quota.stream()?;
+        let _tickets = self.open(StreamKind::Lease)?;
         self.unless_ended(call).await
     }
 

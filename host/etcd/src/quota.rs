@@ -1,17 +1,29 @@
-//! Limits on what one connection keeps open.
+//! Limits on what a connection and a node keep open.
 
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::error::{Error, Result};
+use crate::error::{self, Error, Result};
 
-/// The open streams, the watches and the anonymous calls of a connection.
+/// The open streams, the watches, the brief calls and the anonymous calls of a connection.
 #[derive(Clone)]
 pub struct Quota {
     streams: Arc<Semaphore>,
     watches: Arc<Semaphore>,
+    calls: Arc<Semaphore>,
     anonymous: Arc<Semaphore>,
+}
+
+/// The open streams of a node. Each kind has its own limit, so that watches leave room for renewals.
+pub struct NodeStreams([Arc<Semaphore>; 3]);
+
+#[derive(Clone, Copy)]
+pub enum StreamKind {
+    Watch,
+    /// Renewals, and calls that wait for a lock.
+    Lease,
+    Health,
 }
 
 /// Counts against a quota until it is dropped.
@@ -19,9 +31,14 @@ pub type Ticket = OwnedSemaphorePermit;
 
 impl Quota {
     pub fn new() -> Self {
-        let [streams, watches, anonymous] = [MAX_STREAMS as usize, MAX_WATCHES / 2, MAX_ANONYMOUS]
-            .map(|count| Arc::new(Semaphore::new(count)));
-        Self { streams, watches, anonymous }
+        let counts = [MAX_STREAMS as usize, MAX_WATCHES / 2, MAX_CALLS, MAX_ANONYMOUS];
+        let [streams, watches, calls, anonymous] = counts.map(|it| Arc::new(Semaphore::new(it)));
+        Self { streams, watches, calls, anonymous }
+    }
+
+    /// Admits an ordinary call, so that one connection cannot take all that the node admits.
+    pub fn call(&self) -> Result<Ticket> {
+        Arc::clone(&self.calls).try_acquire_owned().map_err(|_| error::TOO_MANY_REQUESTS)
     }
 
     /// Admits a call that can stay open for any time.
@@ -41,7 +58,20 @@ impl Quota {
     }
 }
 
+impl NodeStreams {
+    pub fn new() -> Self {
+        Self([(); 3].map(|()| Arc::new(Semaphore::new(MAX_NODE_STREAMS))))
+    }
+
+    pub fn open(&self, kind: StreamKind) -> Result<Ticket> {
+        let why = "this node has reached its limit of 65,536 such streams: try another node";
+        Arc::clone(&self.0[kind as usize]).try_acquire_owned().map_err(|_| Error::exhausted(why))
+    }
+}
+
 pub const MAX_STREAMS: u32 = 16_384;
 /// The watches of a node. One connection may have half of them.
 pub const MAX_WATCHES: usize = 65_536;
 const MAX_ANONYMOUS: usize = 1024;
+const MAX_CALLS: usize = 8192;
+const MAX_NODE_STREAMS: usize = 65_536;

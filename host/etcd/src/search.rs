@@ -1,13 +1,36 @@
 //! Searches the history and large ranges without holding up the thread that serves all requests.
 
+use std::sync::Arc;
+
 use coracle_server::internal::HandleInternals;
 use coracle_store::internal::mvcc::{Archive, Keyspace as _};
+use tokio::sync::Semaphore;
 use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::error::{self, Result};
 use crate::feed::position;
 use crate::member::EtcdApi;
 use crate::messages::ResponseHeader;
+
+/// Limits the long work that runs at a time.
+pub struct Turns {
+    scans: Arc<Semaphore>,
+    /// By [`Searcher`], so that watches that catch up hold up no range.
+    searches: [Arc<Semaphore>; 2],
+}
+
+#[derive(Clone, Copy)]
+pub enum Searcher {
+    Range,
+    Watch,
+}
+
+impl Turns {
+    pub fn new() -> Self {
+        let turns = |count| Arc::new(Semaphore::new(count));
+        Self { scans: turns(2), searches: [turns(1), turns(1)] }
+    }
+}
 
 impl EtcdApi {
     /// Computes an answer. If that `is_long`, it waits for its turn on another thread.
@@ -16,8 +39,8 @@ impl EtcdApi {
         is_long: bool,
         scan: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        let Some(turns) = self.scan_turns.clone().filter(|_| is_long) else { return Some(scan()) };
-        let permit = turns.acquire_owned().await.ok()?;
+        let Some(turns) = self.turns.as_ref().filter(|_| is_long) else { return Some(scan()) };
+        let permit = Arc::clone(&turns.scans).acquire_owned().await.ok()?;
         let run = move || {
             let _permit = permit;
             scan()
@@ -29,17 +52,18 @@ impl EtcdApi {
     /// thread, and then uses a newer archive and header.
     pub async fn search<T: Send + 'static>(
         &self,
+        searcher: Searcher,
         archive: Archive,
         header: ResponseHeader,
         from: u64,
         search: impl FnOnce(&Archive) -> T + Send + 'static,
     ) -> Result<(T, ResponseHeader)> {
-        let Some(turn) = self.search_turn.clone().filter(|_| !archive.is_recent(from)) else {
+        let Some(turns) = self.turns.as_ref().filter(|_| !archive.is_recent(from)) else {
             return Ok((search(&archive), header));
         };
         // While waiting, it would keep the changes in memory that leave the history.
         drop(archive);
-        let handle = self.handle.clone();
+        let (handle, turn) = (self.handle.clone(), Arc::clone(&turns.searches[searcher as usize]));
         // A stream is not polled while its client does not read, so it must not hold the turn
         // itself. Dropping the set cancels the task.
         let mut task = JoinSet::new();

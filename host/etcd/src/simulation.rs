@@ -49,7 +49,7 @@ impl Api {
         if member.as_ref().is_none_or(|it| !it.handle.is_running()) {
             let options = Options::new(String::new(), Duration::from_secs(1));
             let mut api = EtcdApi::new(self.sim.handle(self.id)?, options);
-            (api.search_turn, api.scan_turns) = (None, None);
+            api.turns = None;
             *member = Some(Arc::new(api));
         }
         member.clone()

@@ -19,6 +19,7 @@ use crate::member::EtcdApi;
 use crate::messages::{Event, KeyValue, WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::quota::{MAX_WATCHES, Quota, Ticket};
 use crate::range::{key_range, positive};
+use crate::search::Searcher;
 use crate::share::{Share, Size};
 
 type Requests = BoxStream<'static, Result<WatchRequest>>;
@@ -228,7 +229,8 @@ impl Stream {
         let range = watch.subscription.range.clone();
         let page = move |archive: &Archive| archive.revisions(&range, (from, through), PAGE_BYTES);
         let (archive, header) = self.member.look(|node| node.machine().archive()).await?;
-        let (page, header) = self.member.search(archive, header, from, page).await?;
+        let (page, header) =
+            self.member.search(Searcher::Watch, archive, header, from, page).await?;
         if self.feed.as_ref().is_some_and(|feed| feed.epoch.0 != header.cluster_id) {
             return Err(new_epoch());
         }

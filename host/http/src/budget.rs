@@ -1,4 +1,4 @@
-//! Limits on the memory that long bodies and commands use.
+//! Limits on the memory that long bodies use.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -64,11 +64,7 @@ impl Budget {
 
     /// Whether a request is waiting. Stalled clients then lose their shares.
     pub fn is_contended(&self) -> bool {
-        self.waiters() > 0
-    }
-
-    pub fn waiters(&self) -> usize {
-        self.waiters.load(Ordering::Relaxed)
+        self.waiters.load(Ordering::Relaxed) > 0
     }
 
     /// Waits for this many bytes, or for half of the budget if that is less.

@@ -36,8 +36,6 @@ pub struct Clients {
     /// The keys and short values of lists with many keys. They share that memory with the store
     /// until it replaces them.
     pub long_lists: Budget,
-    /// Long commands in flight. The member and its log each hold a copy of them.
-    pub commands: Budget,
 }
 
 /// Why a request has failed.
@@ -64,7 +62,6 @@ impl Clients {
             streams: Budget::new(BUFFER_BYTES, SHORT_BYTES),
             listed: Budget::new(BUFFER_BYTES, SHORT_BYTES),
             long_lists: Budget::new(4 * BUFFER_BYTES, SHORT_BYTES),
-            commands: Budget::new(COMMAND_BYTES, SHORT_COMMAND_BYTES),
         })
     }
 
@@ -137,6 +134,4 @@ impl From<CommandError> for RequestError {
     }
 }
 
-const COMMAND_BYTES: usize = 4 << 20;
-const SHORT_COMMAND_BYTES: usize = 1024;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,6 +4,7 @@ mod access;
 mod authorities;
 mod bodies;
 mod certificate;
+mod classes;
 mod client_certificate;
 mod connection;
 mod files;
@@ -19,8 +20,9 @@ mod x509;
 pub use access::{Grant, monitor_token, operator_token, token};
 pub use bodies::Lane;
 pub use certificate::{read_chain, read_key};
-pub use protocol::{Busy, Peer, Protocol};
+pub use protocol::{Busy, Peer, Protocol, Watching};
 pub use settings::{Certificate, Lack, Settings, Tokens};
+pub use slots::Connections;
 pub use write_timeout::Stream;
 
 use std::io::{self, ErrorKind};
@@ -39,6 +41,7 @@ use crate::backend::Backend;
 use crate::clients::Clients;
 use crate::routes::{self, Dispatcher, Failovers};
 use access::Access;
+use bodies::Bodies;
 use frontend::Frontend;
 use listener::accept;
 use settings::Limits;
@@ -61,8 +64,7 @@ impl Gateway {
     /// loopback lacks tokens, or both a certificate and [`plain`](Settings::plain).
     pub fn start(settings: &Settings, backend: Arc<dyn Backend>) -> io::Result<Self> {
         let (clients, failovers) = (Clients::new(backend), Arc::new(Failovers::default()));
-        let routes =
-            routes::all(Arc::clone(&clients), Arc::clone(&failovers), settings.connections);
+        let routes = routes::all(Arc::clone(&clients), Arc::clone(&failovers));
         let routes = Dispatcher::with_store(routes, Arc::clone(&clients));
         let gateway = Self::serve(settings, Limits::default(), routes)?;
         if let Some(batcher) = clients.batcher() {
@@ -153,12 +155,22 @@ impl Gateway {
         if let Some(certificate) = &certificate {
             runtime.spawn(certificate.watch(limits.reload, staleness));
         }
-        let slots = Arc::new(Slots::new(settings.connections));
+        let connections = settings.shared_connections.clone();
+        let connections = connections.unwrap_or_else(|| Connections::new(settings.connections));
+        let slots = Arc::new(Slots::new(Arc::clone(&connections)));
         let wanted = Arc::new(watch::Sender::new(false));
         let ending = Ending { wanted, slots, timeout: limits.shutdown };
-        let frontend =
-            Frontend::new(routes, protocol, access, limits, certificate, ending.wanted.subscribe());
-        let frontend = Arc::new(frontend);
+        let frontend = Arc::new(Frontend {
+            admission: protocol.as_ref().map_or_else(|| routes.admission(), |it| it.admission()),
+            routes,
+            protocol,
+            access,
+            bodies: Bodies::new(limits),
+            connections,
+            limits,
+            certificate,
+            ending: ending.wanted.subscribe(),
+        });
         runtime.spawn(accept(listener, Arc::clone(&ending.slots), Arc::clone(&frontend)));
         runtime.spawn(async move { frontend.access.watch(limits.reload / 4).await });
         Ok(Self { runtime: Some(runtime), address, ending, link })

@@ -3,8 +3,8 @@
 pub use crate::batcher::Batcher;
 pub use crate::budget::Reservation;
 pub use crate::gateway::{
-    Busy, Ending, Grant, Lack, Lane, Peer, Protocol, Stream, monitor_token, operator_token,
-    read_chain, read_key, token,
+    Busy, Connections, Ending, Grant, Lack, Lane, Peer, Protocol, Stream, Watching, monitor_token,
+    operator_token, read_chain, read_key, token,
 };
 pub use crate::scene::{Actor, Fate, Scene};
 pub use crate::sightings::{Report, Sightings, Tap};

@@ -35,6 +35,8 @@ pub fn respond_with(status: StatusCode, kind: &'static str, body: Body) -> Respo
 pub struct Problem {
     status: StatusCode,
     why: String,
+    /// Whether it says that nothing happened, because the request was not started.
+    is_unstarted: bool,
     token: Option<String>,
     unmet: Option<Value>,
 }
@@ -42,7 +44,7 @@ pub struct Problem {
 impl Problem {
     /// Creates an error with this status and message.
     pub fn new(status: StatusCode, why: impl Into<String>) -> Self {
-        Self { status, why: why.into(), token: None, unmet: None }
+        Self { status, why: why.into(), is_unstarted: false, token: None, unmet: None }
     }
 
     /// Creates a 400 error.
@@ -50,12 +52,26 @@ impl Problem {
         Self::new(StatusCode::BAD_REQUEST, why)
     }
 
+    /// Refuses a request for lack of resources, before it has started.
+    pub fn unavailable(why: impl Into<String>) -> Self {
+        Self { is_unstarted: true, ..Self::new(StatusCode::SERVICE_UNAVAILABLE, why) }
+    }
+
+    /// The same problem for a retry. One that has not started leaves the outcome unknown.
+    pub fn of_retry(self) -> Self {
+        if !self.is_unstarted {
+            return self;
+        }
+        let why = format!("{}; the outcome is still unknown: send the token again", self.why);
+        Self::new(StatusCode::GATEWAY_TIMEOUT, why)
+    }
+
     pub const fn status(&self) -> StatusCode {
         self.status
     }
 
-    pub fn why(&self) -> &str {
-        &self.why
+    pub fn why(&self) -> String {
+        format!("{}{}", self.why, if self.is_unstarted { "; nothing happened" } else { "" })
     }
 
     /// Prefixes the message with a line number.
@@ -90,14 +106,10 @@ impl From<RequestError> for Problem {
     fn from(trouble: RequestError) -> Self {
         match trouble {
             RequestError::Store(failed) => failed.into(),
-            RequestError::Busy => Self::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "too many requests wait for the cluster; nothing happened",
-            ),
-            RequestError::NoClient(error) => Self::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                format!("no socket for a client: {error}; nothing happened"),
-            ),
+            RequestError::Busy => Self::unavailable("too many requests wait for the cluster"),
+            RequestError::NoClient(error) => {
+                Self::unavailable(format!("no socket for a client: {error}"))
+            }
         }
     }
 }
@@ -126,8 +138,8 @@ fn status(error: &StoreError) -> StatusCode {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let Self { status, why, token, unmet } = self;
-        let mut body = json!({ "error": why });
+        let mut body = json!({ "error": self.why() });
+        let Self { status, token, unmet, .. } = self;
         if let Some(token) = &token {
             body["token"] = token.as_str().into();
         }

@@ -28,9 +28,9 @@ use keys::Watches;
 #[derive(Clone)]
 pub struct Stopping(pub tokio::sync::watch::Receiver<bool>);
 
-/// All routes, for a gateway with this many connections.
-pub fn all(clients: Arc<Clients>, failovers: Arc<Failovers>, connections: usize) -> Router {
-    let watches = Watches::new(clients.local().is_some(), connections);
+/// All routes.
+pub fn all(clients: Arc<Clients>, failovers: Arc<Failovers>) -> Router {
+    let watches = Watches::new(clients.local().is_some());
     let router = table(failovers, watches).router.route_layer(from_fn(conditions::evaluate));
     router
         .fallback(async || Problem::new(StatusCode::NOT_FOUND, "there is nothing at this path"))

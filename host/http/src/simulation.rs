@@ -62,7 +62,7 @@ impl Api {
         let mut process = self.process.borrow_mut();
         if process.as_ref().is_none_or(|it| !it.member.is_running()) {
             let member = self.sim.handle(self.id)?;
-            let router = all(Clients::new(Arc::new(Local(member.clone()))), Arc::default(), 100);
+            let router = all(Clients::new(Arc::new(Local(member.clone()))), Arc::default());
             let stopping = Stopping(tokio::sync::watch::channel(false).1);
             *process = Some(Process { member, router: router.layer(Extension(stopping)) });
         }

@@ -1,5 +1,6 @@
 //! How a program uses a member that runs on another thread.
 
+pub mod admission;
 pub mod leadership;
 pub mod pending;
 pub mod request;
@@ -21,6 +22,7 @@ use coracle::{StateMachine, Status};
 use crate::failure::{Failure, Why};
 use crate::guards::fault::caught;
 use crate::platform::{HostNode, ThreadMachine};
+use admission::Admission;
 use leadership::Views;
 use pending::{OWN_THREAD, Pending, Promise};
 use request::{Contact, Follower, Request};
@@ -38,6 +40,7 @@ pub struct Handle<M: ThreadMachine> {
     /// Woken instead of the member, if the program batches its requests.
     on_queued: Option<Waker>,
     ending: Arc<Ending>,
+    admission: Arc<Admission>,
     /// Asks for the end when the last handle that has it is gone.
     _guard: Option<Arc<Guard<M>>>,
 }
@@ -84,8 +87,9 @@ impl<M: ThreadMachine> Handle<M> {
         waker: Waker,
         is_woken: Arc<AtomicBool>,
         ending: Arc<Ending>,
+        admission: Arc<Admission>,
     ) -> Self {
-        Self { requests, waker, is_woken, on_queued: None, ending, _guard: None }
+        Self { requests, waker, is_woken, on_queued: None, ending, admission, _guard: None }
     }
 
     /// Makes the member end with this handle and its clones.
@@ -133,7 +137,11 @@ impl<M: ThreadMachine> Handle<M> {
     /// short one. A failure of the [`Pending`] itself means that nothing happened, or the member has ended.
     pub(crate) fn submit(&self, submission: Submission) -> Pending<Submitted<M::Response>> {
         let (promise, pending) = self.pending(Failure::Unknown);
-        let done = Box::new(|ending: request::Ending<'_>| promise.keep(submitted::command(ending)));
+        let counted = self.admission.count_command(submission.bytes.len());
+        let done = Box::new(|ending: request::Ending<'_>| {
+            drop(counted);
+            promise.keep(submitted::command(ending));
+        });
         self.ask(Request::Submit(submission, done));
         pending
     }
@@ -407,6 +415,11 @@ impl<M: ThreadMachine> Handle<M> {
         Self { on_queued: Some(on_queued), ..self.clone() }
     }
 
+    /// The rule that the member's gateways share. The handle itself refuses nothing for overload.
+    pub(crate) fn admission(&self) -> Arc<Admission> {
+        Arc::clone(&self.admission)
+    }
+
     pub(crate) fn pending<T>(&self, broken: fn(Why) -> Failure) -> (Promise<T>, Pending<T>) {
         Pending::on(self.thread(), broken)
     }
@@ -436,6 +449,7 @@ impl<M: ThreadMachine> Clone for Handle<M> {
             is_woken: Arc::clone(&self.is_woken),
             on_queued: self.on_queued.clone(),
             ending: Arc::clone(&self.ending),
+            admission: Arc::clone(&self.admission),
             _guard: self._guard.clone(),
         }
     }

@@ -8,6 +8,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::Path;
+use std::sync::Arc;
 use std::task::Waker;
 use std::time::{Duration, SystemTime};
 
@@ -27,6 +28,7 @@ pub use crate::datagram::traffic::{Counted, Traffic};
 pub use crate::environment::{Environment, Job, Network, Outbox};
 pub use crate::failure::refusals::found_error;
 pub use crate::failure::unknown_answer;
+pub use crate::handle::admission::{Admission, Admitted, Class, Overload};
 pub use crate::handle::submission::{Submission, Submitted};
 pub use crate::keys::refusals::{CertificateFault, Refusals};
 pub use crate::keys::reload::{FileWatch, Staleness};
@@ -101,6 +103,7 @@ forward! {
     /// What the store and its gateways need from a [`Handle`].
     pub trait HandleInternals[M: ThreadMachine];
     impl[M: ThreadMachine] HandleInternals<M> for Handle<M> {
+        fn admission(self: &Self) -> Arc<Admission>;
         fn begin_is_far_behind(self: &Self) -> Pending<bool>;
         fn begin_look[T: Send + 'static](self: &Self, look: impl FnOnce(&HostNode<M>) -> T + Send + 'static) -> Pending<T>;
         fn begin_read_node[T: Send + 'static](self: &Self, look: impl FnOnce(&HostNode<M>) -> T + Send + 'static) -> Pending<T>;

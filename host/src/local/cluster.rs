@@ -109,7 +109,7 @@ impl Cluster {
         #[cfg(feature = "http")]
         if let Some(address) = arguments.http.address() {
             // Refuse it before any node starts.
-            arguments.http.settings("--http", address, None, 1)?;
+            arguments.http.settings("--http", address, None)?;
         }
         let nodes = start_nodes(arguments, &children)?;
         Self::new(nodes, arguments, &children)
@@ -142,7 +142,7 @@ impl Cluster {
     #[cfg(feature = "http")]
     fn open_page(&mut self, arguments: &ClusterArguments) -> io::Result<()> {
         let stage = self.stage.clone();
-        self.gateway = arguments.http.start(None, 1, || std::sync::Arc::new(stage))?;
+        self.gateway = arguments.http.start(None, || std::sync::Arc::new(stage))?;
         self.gateway
             .as_ref()
             .map_or(Ok(()), |gateway| print(&format_args!("in a browser: {}", gateway.link())))

@@ -236,7 +236,7 @@ impl NodeArguments {
         let listeners = self.http.address().map(|it| ("--http", it)).into_iter();
         #[cfg(feature = "etcd")]
         let listeners = listeners.chain(self.etcd.address().map(|it| ("--etcd", it)));
-        listeners.map(|(flag, address)| self.http.settings(flag, address, None, 1))
+        listeners.map(|(flag, address)| self.http.settings(flag, address, None))
     }
 
     /// Applies this process's keys, or the request to run without.
@@ -261,16 +261,6 @@ impl NodeArguments {
     /// Whether it runs as a service. A witness always does, since it has no state to show.
     pub const fn is_service(&self) -> bool {
         self.no_console || self.is_witness()
-    }
-
-    /// The number of TCP ports that share the limit on open files.
-    #[cfg(feature = "http")]
-    pub const fn listeners(&self) -> usize {
-        #[cfg(feature = "etcd")]
-        if self.http.are_given() && self.etcd.are_given() {
-            return 2;
-        }
-        1
     }
 
     /// The HTTP port of the integer, if there is one.

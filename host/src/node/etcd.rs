@@ -41,11 +41,6 @@ pub struct EtcdArguments {
 }
 
 impl EtcdArguments {
-    /// Whether `--etcd` was given.
-    pub const fn are_given(&self) -> bool {
-        self.etcd.is_some()
-    }
-
     /// The size of commands that these options need.
     pub const fn command_bytes(&self) -> usize {
         if self.etcd_large { coracle_etcd::COMMAND_BYTES } else { 0 }
@@ -69,11 +64,11 @@ pub fn start(
 ) -> io::Result<Listener> {
     let (etcd, http) = (arguments.etcd.clone(), arguments.http.clone());
     let (member, staleness) = (steps.handle(), steps.staleness().clone());
-    let (listeners, listen) = (arguments.listeners(), roster.listen);
+    let listen = roster.listen;
     let node = arguments.advertised(roster)?.or_else(|| specific(listen));
     Listener::start("--etcd", arguments.is_service(), move || {
         let Some(address) = &etcd.etcd else { return Ok(None) };
-        let settings = http.settings("--etcd", address, Some(staleness.clone()), listeners)?;
+        let settings = http.settings("--etcd", address, Some(staleness.clone()))?;
         let url =
             etcd.etcd_url.clone().map_or_else(|| url(address, &settings, node.as_deref()), Ok)?;
         if etcd.etcd_url.is_none()

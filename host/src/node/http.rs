@@ -3,11 +3,11 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use clap::{ArgGroup, Args};
 use coracle::Server;
-use coracle_http::internal::{Ending, Lack};
+use coracle_http::internal::{Connections, Ending, Lack};
 use coracle_http::{Backend, Certificate, Gateway, Settings, Tokens};
 use coracle_server::Session;
 use coracle_server::address::listen_address;
@@ -76,15 +76,14 @@ impl HttpArguments {
     pub fn start(
         &self,
         staleness: Option<Staleness>,
-        listeners: usize,
         backend: impl FnOnce() -> Arc<dyn Backend>,
     ) -> io::Result<Option<Gateway>> {
         let Some(address) = &self.http else { return Ok(None) };
-        let settings = self.settings("--http", address, staleness, listeners)?;
+        let settings = self.settings("--http", address, staleness)?;
         Ok(Some(ending_with_the_node(Gateway::start(&settings, backend())?)))
     }
 
-    /// The settings of the listener that `flag` asks for, which is one of `listeners`.
+    /// The settings of the listener that `flag` asks for.
     ///
     /// # Errors
     /// If the address is unusable, or it is off loopback and lacks tokens or TLS.
@@ -93,7 +92,6 @@ impl HttpArguments {
         flag: &str,
         address: &str,
         staleness: Option<Staleness>,
-        listeners: usize,
     ) -> io::Result<Settings> {
         // As with --listen, a bare port means all interfaces.
         let is_port = address.trim_start().starts_with(':');
@@ -112,7 +110,7 @@ impl HttpArguments {
         if let (Some(chain), Some(key)) = (&self.http_cert, &self.http_key) {
             settings.certificate = Some(Certificate { chain: chain.clone(), key: key.clone() });
         }
-        settings.connections = settings.connections.min(connection_limit(open_files()) / listeners);
+        settings.shared_connections = Some(Arc::clone(&CONNECTIONS));
         let why = match settings.check_exposure() {
             Ok(()) => return Ok(settings),
             Err(Lack::Token) => format!(
@@ -181,10 +179,14 @@ impl Backend for Node {
 }
 
 /// Enough for all connections and the node.
-const MANY_FILES: u64 = 32_768;
+const MANY_FILES: u64 = (MAX_CONNECTIONS + NODE_FILES) as u64;
+const MAX_CONNECTIONS: usize = 32_768;
 const NODE_FILES: usize = 2048;
 
 /// The group of the options that open a port with these tokens and certificates.
 pub const LISTENERS: &str = "listeners";
 
+/// The connections that all listeners of this process share.
+static CONNECTIONS: LazyLock<Arc<Connections>> =
+    LazyLock::new(|| Connections::new(connection_limit(open_files()).min(MAX_CONNECTIONS)));
 static ENDINGS: Mutex<Vec<Ending>> = Mutex::new(Vec::new());

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use axum::body::{Body, Bytes, HttpBody as _, to_bytes};
 use axum::http::{Response, StatusCode};
 use axum::response::IntoResponse as _;
+use coracle_server::internal::Admitted;
 use hyper::body::{Frame, Incoming};
 use tokio::select;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -103,11 +104,13 @@ impl Bodies {
         body: Incoming,
         limit: usize,
         parts: Option<&Parts>,
+        admitted: &mut Admitted,
     ) -> Result<(Bytes, Reservation), Problem> {
         if body.is_end_stream() {
             return Ok(Default::default());
         }
-        timeout(self.limits.body, self.collect(body, limit, parts)).await.map_err(|_| slow())?
+        let collected = self.collect(body, limit, parts, admitted);
+        timeout(self.limits.body, collected).await.map_err(|_| slow())?
     }
 
     async fn collect(
@@ -115,6 +118,7 @@ impl Bodies {
         mut body: Incoming,
         limit: usize,
         parts: Option<&Parts>,
+        admitted: &mut Admitted,
     ) -> Result<(Bytes, Reservation), Problem> {
         let too_long = || {
             let why = format!("the body exceeds {limit} bytes");
@@ -133,9 +137,12 @@ impl Bodies {
             if length > limit {
                 return Err(too_long());
             }
+            // A short body is copied into its command. A long one has the budget for that.
+            let is_short = self.requests.is_exempt(length);
+            admitted.hold(if is_short { 2 * length } else { WAITING_BODY_BYTES })?;
             // All at once, because half-read bodies could block each other. And only now, so that
             // a mere Content-Length reserves nothing.
-            if !self.requests.is_exempt(length) && reservation.bytes() == 0 {
+            if !is_short && reservation.bytes() == 0 {
                 reservation = self.reserve_request(expected, parts).await.ok_or_else(full)?;
                 bytes.reserve_exact(expected - bytes.len());
             }
@@ -154,7 +161,6 @@ impl Bodies {
     async fn reserve_request(&self, bytes: usize, parts: Option<&Parts>) -> Option<Reservation> {
         let (requests, queue) = (&self.requests, self.limits.queue);
         match parts {
-            Some(parts) if parts.requests.waiters() >= MAX_WAITING_BODIES => None,
             Some(it) => timeout(queue, requests.reserve_within(&it.requests, bytes)).await.ok(),
             None => timeout(queue, requests.reserve(bytes)).await.ok(),
         }
@@ -280,14 +286,10 @@ fn slow() -> Problem {
 }
 
 fn full() -> Problem {
-    Problem::new(
-        StatusCode::SERVICE_UNAVAILABLE,
-        "too many long values are in transit to or from slow clients; nothing happened",
-    )
+    Problem::unavailable("too many long values are in transit to or from slow clients")
 }
 
-/// The long bodies of one connection that may wait for memory. Each uses up its stream's window, and
-/// together they must not use up that of the connection.
-const MAX_WAITING_BODIES: usize = 2000;
+/// What has arrived of a long body while it waits for memory: one window of HTTP/2, and a frame.
+const WAITING_BODY_BYTES: usize = 80 << 10;
 /// The memory that a connection has for itself in each lane.
 const OWN_BYTES: usize = 128 << 10;

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use axum::http::{Request, StatusCode};
+use axum::http::Request;
 use futures_util::FutureExt as _;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -19,6 +19,7 @@ use tokio::select;
 use tokio::time::timeout;
 
 use super::bodies::Lane;
+use super::classes::refusal;
 use super::client_certificate::{Certified, ClientCertificate};
 use super::frontend::Frontend;
 use super::protocol::Peer;
@@ -136,7 +137,7 @@ async fn encrypted(
 /// `EventSource` needs a different response to keep retrying.
 pub async fn turn_away(stream: TcpStream) {
     let service = service_fn(|request: Request<Incoming>| {
-        let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, FULL);
+        let problem = refusal(request.uri().path(), Problem::unavailable("too many connections"));
         ready(Ok::<_, Infallible>(events::respond(request.headers(), Err(problem))))
     });
     let mut connection = http1::Builder::new()
@@ -181,6 +182,5 @@ const HANDSHAKE: Duration = Duration::from_secs(10);
 const LINGER: Duration = Duration::from_secs(1);
 /// Enough for data that is already in flight.
 const BRIEF_LINGER: Duration = Duration::from_millis(20);
-const FULL: &str = "too many connections; nothing happened";
 const LATE: &str = "408 Request Timeout\r\n\n{\"error\":\"the request's head came too slowly\"}";
 const PLAIN: &str = "400 Bad Request\r\n\n{\"error\":\"this port speaks HTTPS: use https://\"}";

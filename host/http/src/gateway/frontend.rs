@@ -5,43 +5,37 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use axum::body::{Body, Bytes, HttpBody};
+use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Request, Response, header};
-use axum::response::IntoResponse as _;
+use coracle_server::internal::Admission;
 use hyper::body::{Frame, Incoming, SizeHint};
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use super::access::{Access, Grant};
 use super::bodies::Bodies;
 use super::certificate::Encryption;
+use super::classes::{class_of, is_watch, refusal, too_many_watchers};
 use super::protocol::Protocol;
 use super::settings::{Limits, MAX_BODY_BYTES, MAX_TRANSACTION_BYTES};
-use super::slots::Slot;
-use crate::routes::{Dispatcher, Stopping};
+use super::slots::{Connections, Slot};
+use crate::reply::Problem;
+use crate::routes::{Dispatcher, Stopping, events};
 
 /// The state that all connections share.
 pub struct Frontend {
-    routes: Dispatcher,
+    pub routes: Dispatcher,
     /// Takes the place of the routes.
     pub protocol: Option<Arc<dyn Protocol>>,
     pub access: Access,
+    pub admission: Arc<Admission>,
     pub bodies: Bodies,
+    pub connections: Arc<Connections>,
     pub limits: Limits,
     pub certificate: Option<Encryption>,
-    ending: watch::Receiver<bool>,
+    pub ending: watch::Receiver<bool>,
 }
 
 impl Frontend {
-    pub fn new(
-        routes: Dispatcher,
-        protocol: Option<Arc<dyn Protocol>>,
-        access: Access,
-        limits: Limits,
-        certificate: Option<Encryption>,
-        ending: watch::Receiver<bool>,
-    ) -> Self {
-        Self { routes, protocol, access, bodies: Bodies::new(limits), limits, certificate, ending }
-    }
-
     pub const fn is_encrypted(&self) -> bool {
         self.certificate.is_some()
     }
@@ -70,14 +64,17 @@ impl Frontend {
     ) -> Response<Tracked> {
         slot.begin();
         let slot = Arc::clone(slot);
-        let (given, refusal) = match self.access.admit(&request) {
+        let (given, denial) = match self.access.admit(&request) {
             Ok(given) => (given, None),
-            Err(refusal) => (None, Some(refusal)),
+            Err(denial) => (None, Some(denial)),
         };
         *grant.lock().unwrap_or_else(PoisonError::into_inner) = given;
-        let mut response = match refusal {
-            Some(refusal) => *refusal,
-            None => self.routed(request).await,
+        let ((mut parts, body), mut watching) = (request.into_parts(), None);
+        let mut response = match denial {
+            Some(denial) => *denial,
+            None => self.routed(&mut parts, body, &mut watching).await.unwrap_or_else(|problem| {
+                events::respond(&parts.headers, Err(refusal(parts.uri.path(), problem)))
+            }),
         };
         let headers = response.headers_mut();
         // Browsers must never run stored values as pages or scripts.
@@ -86,11 +83,20 @@ impl Frontend {
         if response.body().size_hint().exact().is_none() {
             slot.stream();
         }
-        response.map(|body| Tracked { body, slot })
+        response.map(|body| Tracked { body, slot, _watching: watching })
     }
 
-    async fn routed(&self, request: Request<Incoming>) -> Response<Body> {
-        let (mut parts, body) = request.into_parts();
+    /// Fails if the request does not reach its route.
+    async fn routed(
+        &self,
+        parts: &mut Parts,
+        body: Incoming,
+        watching: &mut Option<OwnedSemaphorePermit>,
+    ) -> Result<Response<Body>, Problem> {
+        let mut admitted = self.admission.admit(class_of(&parts.method, parts.uri.path()))?;
+        if is_watch(parts.uri.path()) {
+            *watching = Some(self.connections.watch().ok_or_else(too_many_watchers)?);
+        }
         if let Some(expiry) = self.certificate.as_ref().and_then(Encryption::expiry) {
             parts.extensions.insert(expiry);
         }
@@ -99,16 +105,14 @@ impl Frontend {
         }
         let limit =
             if parts.uri.path() == "/v1/txn" { MAX_TRANSACTION_BYTES } else { MAX_BODY_BYTES };
-        let (body, _reservation) = match self.bodies.read(body, limit, None).await {
-            Ok(read) => read,
-            Err(problem) => return problem.into_response(),
-        };
-        if matches!(parts.method, Method::GET | Method::HEAD) {
-            self.bodies.respond(|| self.routes.call(&parts, Bytes::new())).await
+        let (body, _reservation) = self.bodies.read(body, limit, None, &mut admitted).await?;
+        let parts = &*parts;
+        Ok(if matches!(parts.method, Method::GET | Method::HEAD) {
+            self.bodies.respond(|| self.routes.call(parts, Bytes::new())).await
         } else {
             // A command's response is short, and must never be dropped.
-            self.routes.call(&parts, body).await
-        }
+            self.routes.call(parts, body).await
+        })
     }
 }
 
@@ -116,6 +120,7 @@ impl Frontend {
 pub struct Tracked {
     body: Body,
     slot: Arc<Slot>,
+    _watching: Option<OwnedSemaphorePermit>,
 }
 
 impl HttpBody for Tracked {

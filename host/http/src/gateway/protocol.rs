@@ -1,13 +1,15 @@
 //! Other protocols behind a gateway's listener, tokens and certificate.
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use axum::body::Bytes;
 use axum::http::{Request, StatusCode};
+use coracle_server::internal::{Admission, Admitted};
 use hyper::body::Incoming;
 use tokio::select;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::access::Grant;
 use super::bodies::{Lane, Parts};
@@ -24,6 +26,9 @@ pub trait Protocol: Send + Sync + 'static {
     /// The protocols to offer in a TLS handshake, the preferred one first.
     fn alpn(&self) -> &'static [&'static str];
 
+    /// The admission of its node.
+    fn admission(&self) -> Arc<Admission>;
+
     /// Serves a connection, after any TLS handshake.
     fn serve(
         self: Arc<Self>,
@@ -38,16 +43,23 @@ pub struct Peer {
     slot: Arc<Slot>,
     requests: AtomicUsize,
     is_certified: bool,
+    watching: Mutex<Weak<OwnedSemaphorePermit>>,
     pub(super) parts: Parts,
 }
 
 /// Protects a connection from being evicted as idle.
 pub struct Busy(Arc<Peer>);
 
+/// Counts a connection as one with watches.
+pub struct Watching {
+    _permit: Arc<OwnedSemaphorePermit>,
+}
+
 impl Peer {
     pub(super) fn new(frontend: Arc<Frontend>, slot: Arc<Slot>, is_certified: bool) -> Arc<Self> {
         let parts = frontend.bodies.parts();
-        Arc::new(Self { frontend, slot, requests: AtomicUsize::new(0), is_certified, parts })
+        let (requests, watching) = Default::default();
+        Arc::new(Self { frontend, slot, requests, is_certified, watching, parts })
     }
 
     /// Waits until the client stalls on memory that another needs. HTTP/2's flow control lets it do
@@ -63,7 +75,8 @@ impl Peer {
     async fn starves_lane(&self, lane: Lane) {
         loop {
             self.parts.holdings(lane).stalled(self.frontend.limits.stall).await;
-            if self.frontend.bodies.is_wanted(lane, &self.parts) {
+            let is_full = lane == Lane::Responses && self.frontend.admission.is_full();
+            if is_full || self.frontend.bodies.is_wanted(lane, &self.parts) {
                 return;
             }
         }
@@ -108,6 +121,23 @@ impl Peer {
         Busy(Arc::clone(self))
     }
 
+    /// Allows a stream of watches, unless that leaves too few connections to other requests.
+    #[must_use]
+    pub fn watch(&self) -> Option<Watching> {
+        let mut shared = self.watching.lock().unwrap_or_else(PoisonError::into_inner);
+        let permit =
+            shared.upgrade().or_else(|| self.frontend.connections.watch().map(Arc::new))?;
+        *shared = Arc::downgrade(&permit);
+        Some(Watching { _permit: permit })
+    }
+
+    /// Keeps `admitted` until a response has been sent. The client must read it if others wait.
+    #[must_use]
+    pub fn attach(&self, response: Bytes, admitted: impl Send + 'static) -> Bytes {
+        let hold = self.parts.holdings(Lane::Responses).add(Reservation::default());
+        Bytes::from_owner(Attached(response, (admitted, hold)))
+    }
+
     /// Reads a body of at most `limit` bytes. Keep the reservation until it is processed.
     ///
     /// # Errors
@@ -116,9 +146,10 @@ impl Peer {
         &self,
         body: Incoming,
         limit: usize,
+        admitted: &mut Admitted,
     ) -> Result<(Bytes, Reservation), (StatusCode, String)> {
-        let read = self.frontend.bodies.read(body, limit, Some(&self.parts)).await;
-        read.map_err(|problem| (problem.status(), problem.why().to_owned()))
+        let read = self.frontend.bodies.read(body, limit, Some(&self.parts), admitted).await;
+        read.map_err(|problem| (problem.status(), problem.why()))
     }
 
     /// Waits for the memory of a response. `None` if none becomes free in time.
@@ -145,6 +176,14 @@ impl Peer {
     /// Waits until shutdown begins.
     pub async fn ended(&self) {
         self.frontend.ended().await;
+    }
+}
+
+struct Attached<T>(Bytes, T);
+
+impl<T> AsRef<[u8]> for Attached<T> {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
     }
 }
 

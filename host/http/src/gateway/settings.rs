@@ -2,11 +2,14 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use coracle_machines::store::MAX_VALUE_BYTES;
 use coracle_server::Keyring;
 use coracle_server::internal::Staleness;
+
+use super::slots::Connections;
 
 /// The address, authentication and limits of a gateway.
 #[derive(Clone, Debug)]
@@ -28,6 +31,8 @@ pub struct Settings {
     pub client_authorities: Option<PathBuf>,
     /// The maximum number of connections.
     pub connections: usize,
+    /// Connections to share with other gateways, instead of `connections`.
+    pub shared_connections: Option<Arc<Connections>>,
     /// Where to report a token file or a certificate that has changed and cannot be loaded.
     pub staleness: Option<Staleness>,
     /// Accepts a token file or a TLS key that all users may read, as containers mount secrets.
@@ -46,6 +51,7 @@ impl Settings {
             plain: false,
             client_authorities: None,
             connections: MAX_CONNECTIONS,
+            shared_connections: None,
             staleness: None,
             allow_readable_secrets: false,
         }

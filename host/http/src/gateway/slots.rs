@@ -1,16 +1,26 @@
-//! The connection limit, and the eviction of idle connections.
+//! The connection limits, and the eviction of idle connections.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-/// The slots of all connections.
+/// A number of connections, which several gateways can share.
 #[derive(Debug)]
-pub struct Slots {
+pub struct Connections {
     limit: usize,
     taken: Mutex<Occupied>,
+    /// Watches never end by themselves, so they leave a quarter to other requests.
+    watching: Arc<Semaphore>,
+}
+
+/// One gateway's use of its [`Connections`].
+#[derive(Debug)]
+pub struct Slots {
+    all: Arc<Connections>,
+    open: AtomicUsize,
 }
 
 #[derive(Debug, Default)]
@@ -44,16 +54,30 @@ pub struct SlotGuard {
     pub slot: Arc<Slot>,
 }
 
+impl Connections {
+    /// Allows this many connections.
+    #[must_use]
+    pub fn new(limit: usize) -> Arc<Self> {
+        let watching = Semaphore::new((limit - limit / 4).min(Semaphore::MAX_PERMITS));
+        Arc::new(Self { limit, taken: Mutex::default(), watching: Arc::new(watching) })
+    }
+
+    /// Counts a connection as one with watches, unless too many are.
+    pub(super) fn watch(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.watching).try_acquire_owned().ok()
+    }
+}
+
 impl Slots {
-    pub fn new(limit: usize) -> Self {
-        Self { limit, taken: Mutex::default() }
+    pub const fn new(all: Arc<Connections>) -> Self {
+        Self { all, open: AtomicUsize::new(0) }
     }
 
     /// Takes a free slot, or evicts the connection that has been idle longest. `None` if all are
     /// busy.
     pub fn claim(self: &Arc<Self>) -> Option<SlotGuard> {
         let mut taken = self.lock();
-        if taken.slots.len() >= self.limit {
+        if taken.slots.len() >= self.all.limit {
             taken.evict_idle()?;
         }
         let id = taken.next;
@@ -62,6 +86,7 @@ impl Slots {
         let slot = Arc::new(Slot { state, evicted: Notify::new() });
         taken.slots.insert(id, Arc::clone(&slot));
         drop(taken);
+        self.open.fetch_add(1, Ordering::Relaxed);
         Some(SlotGuard { slots: Arc::clone(self), id, slot })
     }
 
@@ -71,11 +96,11 @@ impl Slots {
     }
 
     pub fn are_free(&self) -> bool {
-        self.lock().slots.is_empty()
+        self.open.load(Ordering::Relaxed) == 0
     }
 
     fn lock(&self) -> MutexGuard<'_, Occupied> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -134,6 +159,7 @@ impl Slot {
 impl Drop for SlotGuard {
     fn drop(&mut self) {
         self.slots.lock().slots.remove(&self.id);
+        self.slots.open.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

@@ -61,7 +61,8 @@ impl WriteTimeout {
             return Poll::Ready(Ok(written));
         }
         let Limits { answer, stall, .. } = self.frontend.limits;
-        let is_long = bytes > SHORT_BYTES;
+        // A protocol's holdings tell whose memory is wanted, which a write does not.
+        let is_long = bytes > SHORT_BYTES && self.holdings.is_empty();
         let interval = if is_long { stall.min(answer) } else { answer };
         let Stall { since, next_check: timer, .. } = self.stall.get_or_insert_with(|| Stall {
             since: Instant::now(),

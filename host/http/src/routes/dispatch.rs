@@ -7,6 +7,7 @@ use axum::body::{Body, Bytes};
 use axum::http::request::Parts;
 use axum::http::{Method, Request};
 use axum::response::Response;
+use coracle_server::internal::{Admission, HandleInternals as _};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 
@@ -25,6 +26,12 @@ impl Dispatcher {
     /// Serves a router that has the store's routes, with these clients.
     pub fn with_store(router: Router, clients: Arc<Clients>) -> Self {
         Self { keys: Some(clients), ..router.into() }
+    }
+
+    /// The admission of the member in this process, or else a new one.
+    pub fn admission(&self) -> Arc<Admission> {
+        let member = self.keys.as_ref().and_then(|clients| clients.local());
+        member.map_or_default(|member| member.handle().admission())
     }
 
     /// Whether a list or watch is waiting for memory.

@@ -20,7 +20,7 @@ pub fn respond(request: &HeaderMap, stream: Result<Body, Problem>) -> Response {
             // Some clients forget their position when a stream does not repeat it.
             let id = request.get(LAST_ID).and_then(|id| id.to_str().ok());
             let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
-            format!("retry: {RETRY_MS}\n{id}{}", comment(problem.why())).into()
+            format!("retry: {RETRY_MS}\n{id}{}", comment(&problem.why())).into()
         }
         Err(problem) => return problem.into_response(),
     };

@@ -12,7 +12,7 @@ use super::*;
 use crate::backend::NoCluster;
 
 async fn call(method: &str, target: &str) -> Response<Body> {
-    let router = all(Clients::new(Arc::new(NoCluster)), Arc::default(), 100);
+    let router = all(Clients::new(Arc::new(NoCluster)), Arc::default());
     let (_running, stopping) = tokio::sync::watch::channel(false);
     let router = router.layer(Extension(Stopping(stopping)));
     let request = Request::builder().method(method).uri(target).body(Body::empty()).unwrap();
@@ -45,7 +45,7 @@ fn example(path: &str) -> String {
 async fn the_description_has_every_route_and_no_other() {
     let mut served = BTreeSet::new();
     // That one only explains a mistake.
-    for path in table(Arc::default(), Watches::new(false, 100))
+    for path in table(Arc::default(), Watches::new(false))
         .paths
         .into_iter()
         .filter(|path| *path != "/v1/kv/")

@@ -7,6 +7,7 @@ use std::task::Waker;
 
 use coracle::Ticks;
 
+use crate::handle::admission::Admission;
 use crate::handle::request::Request;
 use crate::handle::{End, Ending, Handle};
 use crate::member::Member;
@@ -20,6 +21,7 @@ pub struct Inbox<M: ThreadMachine> {
     waker: Waker,
     is_woken: Arc<AtomicBool>,
     pub(crate) ending: Arc<Ending>,
+    admission: Arc<Admission>,
 }
 
 impl<M: ThreadMachine> Inbox<M> {
@@ -27,14 +29,21 @@ impl<M: ThreadMachine> Inbox<M> {
     #[must_use]
     pub fn new(waker: Waker) -> Self {
         let (sender, receiver) = channel();
-        Self { sender, receiver, waker, is_woken: Arc::default(), ending: Arc::default() }
+        let (is_woken, ending, admission) = Default::default();
+        Self { sender, receiver, waker, is_woken, ending, admission }
     }
 
     /// Creates a handle.
     #[must_use]
     pub fn handle(&self) -> Handle<M> {
         let (is_woken, ending) = (Arc::clone(&self.is_woken), Arc::clone(&self.ending));
-        Handle::new(self.sender.clone(), self.waker.clone(), is_woken, ending)
+        Handle::new(
+            self.sender.clone(),
+            self.waker.clone(),
+            is_woken,
+            ending,
+            Arc::clone(&self.admission),
+        )
     }
 
     /// Passes the waiting requests to the member, each at the time that `now` returns. Call it in
@@ -45,6 +54,7 @@ impl<M: ThreadMachine> Inbox<M> {
         while let Ok(request) = self.receiver.try_recv() {
             member.on_request(now(), request);
         }
+        self.admission.expect_wait(member.commands.expected_wait());
     }
 }
 

@@ -3,6 +3,7 @@
 pub mod commands;
 pub mod downloads;
 pub mod forward;
+mod pace;
 pub mod reads;
 mod share;
 pub mod uploads;

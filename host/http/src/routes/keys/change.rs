@@ -1,16 +1,14 @@
 //! Commits changes, and builds their responses.
 
-use std::sync::Arc;
-
 use axum::http::StatusCode;
 use axum::response::Response;
 use coracle::{EntryId, Epoch};
 use coracle_store::internal::json::{self, Unmet, tagged};
 use coracle_store::internal::{CommandError, Transport as _, operations};
-use coracle_store::{Applied, Change, Mutation, Precondition, StoreError, Version};
+use coracle_store::{Applied, Change, StoreError, Version};
 
 use super::tags;
-use crate::clients::{Clients, Link, queue_for};
+use crate::clients::{Clients, Link};
 use crate::reply::{Problem, json_line, object};
 
 /// A change that has taken effect.
@@ -27,33 +25,13 @@ pub type Outcome = Result<Done, (usize, Unmet)>;
 ///
 /// # Errors
 /// If it was refused, or its outcome is unknown.
-pub async fn commit(
-    clients: &Arc<Clients>,
-    change: Change,
-    lines: &[usize],
-) -> Result<Done, Problem> {
-    let outcome = attempt(clients, &Arc::new(change)).await?;
+pub async fn commit(clients: &Clients, change: Change, lines: &[usize]) -> Result<Done, Problem> {
+    let outcome = attempt(clients, &change).await?;
     outcome.map_err(|(at, unmet)| Unmet { line: lines.get(at).copied(), ..unmet }.into())
 }
 
-/// Submits a change. A long one first waits for its turn.
-pub async fn attempt(clients: &Arc<Clients>, change: &Arc<Change>) -> Result<Outcome, Problem> {
-    let bytes = size(change);
-    if clients.commands.is_exempt(bytes) {
-        return submit(clients, change).await;
-    }
-    let reservation = queue_for(&clients.commands, bytes).await?;
-    let (clients, change) = (Arc::clone(clients), Arc::clone(change));
-    // The command continues if the HTTP client disconnects, so its reservation must too.
-    let task = tokio::spawn(async move {
-        let _reservation = reservation;
-        submit(&clients, &change).await
-    });
-    let unknown = |error| format!("outcome unknown: {error}");
-    task.await.map_err(|error| Problem::new(StatusCode::GATEWAY_TIMEOUT, unknown(error)))?
-}
-
-async fn submit(clients: &Clients, change: &Change) -> Result<Outcome, Problem> {
+/// Submits a change.
+pub async fn attempt(clients: &Clients, change: &Change) -> Result<Outcome, Problem> {
     let mut link = clients.writer().await?;
     let versioned = match operations::need_versions(&mut link).await {
         // A member that is down may hold the store at level 1, where short values can still be set.
@@ -87,20 +65,6 @@ pub async fn describe(
     link.fetch(move |reader| Ok(reader.unmet(key, version, epoch))).await.unwrap_or(bare)
 }
 
-/// The approximate size of a change's command.
-fn size(change: &Change) -> usize {
-    let conditions = change.conditions.iter().map(|(key, is)| match is {
-        Precondition::Value(value) => key.len() + value.len(),
-        _ => key.len(),
-    });
-    let operations = change.operations.iter().map(|operation| match operation {
-        Mutation::Set { key, value, .. } => key.len() + value.len(),
-        Mutation::Delete { key } | Mutation::DeletePrefix { prefix: key } => key.len(),
-        _ => 0,
-    });
-    conditions.chain(operations).map(|bytes| bytes + STEP_BYTES).sum()
-}
-
 /// The response to a transaction or a deletion.
 pub fn respond(done: &Done) -> Response {
     object(StatusCode::OK, &tagged(json::change(&done.applied), done.epoch))
@@ -121,9 +85,6 @@ pub fn respond_to_put(done: &Done) -> Response {
 fn set(EntryId { term, index }: EntryId, tag: Version) -> String {
     format!("{{\"index\":{},\"tag\":\"{tag}\",\"term\":{}}}\n", index.0, term.0)
 }
-
-/// The overhead of one condition or operation.
-const STEP_BYTES: usize = 16;
 
 #[cfg(test)]
 mod tests {

@@ -29,7 +29,7 @@ pub async fn retry(
     let ticket = decode_token(&String::from_utf8_lossy(&token)).map_err(Problem::bad)?;
     let command = Ticket::decode(&ticket).map(|ticket| ticket.command().to_vec());
     let command = command.as_deref().and_then(|command| postcard::from_bytes(command).ok());
-    let mut link = clients.link().await?;
+    let mut link = clients.link().await.map_err(|error| Problem::from(error).of_retry())?;
     let done = link.submit(Request::Resume(ticket)).await?;
     if let Err(StoreError::Unmet { condition, version }) = done.applied() {
         let key = condition_key(command, condition).unwrap_or_default().to_vec();

@@ -75,10 +75,10 @@ impl<'a> Guard<'a> {
         }
         // The store has neither "or" nor "not": evaluate here, and commit only if the key is unchanged.
         operations::need_versions(&mut clients.writer().await?).await?;
-        let (own, mut change) = (change.conditions.len(), Arc::new(change));
+        let own = change.conditions.len();
         for _ in 0..MAX_ATTEMPTS {
             let unchanged = self.evaluate(clients).await?;
-            let conditions = &mut Arc::make_mut(&mut change).conditions;
+            let conditions = &mut change.conditions;
             conditions.truncate(own);
             conditions.push((self.key.to_vec(), unchanged));
             match attempt(clients, &change).await? {

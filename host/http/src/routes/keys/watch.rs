@@ -56,10 +56,8 @@ struct EventStream {
 }
 
 impl Watches {
-    /// Allows as many watches as leave a quarter of the connections to other requests.
-    pub fn new(has_member: bool, connections: usize) -> Arc<Self> {
+    pub fn new(has_member: bool) -> Arc<Self> {
         let limit = if has_member { MAX_WATCHES } else { MAX_SESSION_WATCHES };
-        let limit = limit.min(connections - connections / 4);
         let permits = Arc::new(Semaphore::new(limit));
         Arc::new(Self { limit, permits, long: LongEvents::default() })
     }

@@ -15,6 +15,7 @@ use coracle::{
 };
 use rand_chacha::ChaCha8Rng;
 
+use super::pace::Pace;
 use super::share::{FLOOR, Share};
 use crate::addressing::server;
 use crate::failure::{Effect, Failure, Reason, Why, member_ended, not_started};
@@ -33,6 +34,10 @@ pub struct Commands {
     now: Ticks,
     /// When a long transfer last advanced. Time limits count from then.
     progress_at: Ticks,
+    /// When a command of each queue was last answered. Those that wait behind it lose no time, or an
+    /// overloaded member would start each command just before it expires.
+    moved_at: [Ticks; QUEUES.len()],
+    pace: Pace,
     /// The commands in flight, in the order in which they started.
     running: Vec<Running>,
     /// How many of them came from each queue.
@@ -86,6 +91,9 @@ struct Running {
     /// `None` once it has ended.
     caller: Option<Caller>,
     queue: Queue,
+    started_at: Ticks,
+    /// Whether the cluster has answered it.
+    is_answered: bool,
     /// Whether it waits for its predecessor's session to open.
     is_blocked: bool,
 }
@@ -103,6 +111,8 @@ impl Commands {
             random,
             now: Ticks(0),
             progress_at: Ticks(0),
+            moved_at: [Ticks(0); _],
+            pace: Pace::NEW,
             running: Vec::new(),
             counts: [0; _],
             answered: 0,
@@ -124,10 +134,19 @@ impl Commands {
         self.running.is_empty() && self.queues.iter().all(VecDeque::is_empty)
     }
 
+    /// How long a new command would wait before it starts.
+    #[inline]
+    pub fn expected_wait(&self) -> Ticks {
+        let waiting = [Queue::Slow, Queue::Quick].map(|queue| self.queues[queue as usize].len());
+        let running = self.running.len() - self.counts[Queue::Renewals as usize];
+        self.pace.wait(waiting.iter().sum(), running)
+    }
+
     /// Advances the clock, and fails the commands that have taken too long.
     #[inline]
     pub fn tell_time(&mut self, now: Ticks, applied: Index, leader: Option<NodeId>) {
         self.share.tell_time(now, applied);
+        self.pace.follow(leader, now);
         let elapsed = now.since(self.now);
         self.now = now;
         if !self.is_idle() {
@@ -163,9 +182,16 @@ impl Commands {
             self.counts[running.queue as usize] -= 1;
             false
         });
-        for queue in &mut self.queues {
-            while let Some((_, caller)) = queue.pop_front_if(|(_, caller)| is_over(caller)) {
-                (caller.done)(Ending::Failed(Failure::Refused(why(caller.limit)), None));
+        for (queue, moved_at) in self.queues.iter_mut().zip(self.moved_at) {
+            let is_over = |caller: &Caller| caller.deadline(progress_at.max(moved_at)) <= now;
+            while let Some((submission, caller)) = queue.pop_front_if(|(_, it)| is_over(it)) {
+                let why = why(caller.limit);
+                (caller.done)(if submission.kind == Kind::Ticket {
+                    let token = token::encode(&submission.bytes);
+                    Ending::Failed(Effect::MayStill.after(why), Some(token))
+                } else {
+                    Ending::Failed(Failure::Refused(why), None)
+                });
             }
         }
     }
@@ -178,10 +204,12 @@ impl Commands {
         let unblocked = self.running.iter().filter(|running| !running.is_blocked);
         let retries =
             unblocked.filter_map(|it| it.client.next_timeout()).map(|it| self.now.plus(it));
-        let queued = self.queues.iter().filter_map(|queue| queue.front().map(|(_, caller)| caller));
-        let callers = self.running.iter().flat_map(|running| &running.caller).chain(queued);
+        let queued = self.queues.iter().zip(self.moved_at).filter_map(|(queue, moved_at)| {
+            queue.front().map(|(_, caller)| caller.deadline(self.progress_at.max(moved_at)))
+        });
+        let callers = self.running.iter().flat_map(|running| &running.caller);
         let limits = callers.map(|caller| caller.deadline(self.progress_at));
-        retries.chain(limits).filter(|at| *at != Ticks::NEVER).min()
+        retries.chain(limits).chain(queued).filter(|at| *at != Ticks::NEVER).min()
     }
 
     /// Takes a reply. Returns whether it is for one of these clients.
@@ -285,9 +313,17 @@ impl Commands {
         let bytes = std::mem::take(&mut submission.bytes);
         match self.start_client(&submission, bytes) {
             Ok(client) => {
-                let caller = Some(caller);
+                let since = caller.since.max(self.moved_at[queue as usize]);
                 self.counts[queue as usize] += 1;
-                self.running.push(Running { client, submission, caller, queue, is_blocked: false });
+                self.running.push(Running {
+                    client,
+                    submission,
+                    caller: Some(Caller { since, ..caller }),
+                    queue,
+                    started_at: self.now,
+                    is_answered: false,
+                    is_blocked: false,
+                });
             }
             Err(failure) => (caller.done)(Ending::Failed(failure, None)),
         }
@@ -344,6 +380,12 @@ impl Commands {
         }
         for mut ended in self.running.extract_if(from.., |running| running.caller.is_none()) {
             self.counts[ended.queue as usize] -= 1;
+            if ended.is_answered {
+                self.moved_at[ended.queue as usize] = self.now;
+                if ended.queue != Queue::Renewals {
+                    self.pace.on_answered(ended.started_at, self.now);
+                }
+            }
             ended.client.restart(None);
             match ended.submission.kind {
                 Kind::Ordered | Kind::Unordered => self.idle.push(ended.client),
@@ -375,6 +417,8 @@ impl Running {
             match self.client.poll(&mut buffer) {
                 Some(ClientEvent::Send { datagram, .. }) => send(datagram),
                 Some(ClientEvent::Finished { epoch, outcome, .. }) => {
+                    self.is_answered =
+                        matches!(outcome, Outcome::Applied { .. } | Outcome::Answered { .. });
                     let ending = match (refusal, &outcome) {
                         (Some(refusal), Outcome::Refused { fate: Fate::NothingHappened, .. }) => {
                             Ending::TooLong(refusal)

@@ -1,0 +1,223 @@
+//! A node's rule for the requests of its gateways: it takes on only what it can finish.
+//!
+//! The requests in progress are bounded in number and in memory. A change is also refused if it
+//! would have to wait too long for the commands before it.
+
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use coracle::Ticks;
+
+/// What a node has admitted. All its gateways share one.
+#[derive(Debug, Default)]
+pub struct Admission {
+    /// By [`Pool`].
+    used: Mutex<[Used; 3]>,
+    is_backed_up: AtomicBool,
+}
+
+/// The kind of a request, which its route shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Class {
+    /// An ordinary command.
+    Change,
+    /// An ordinary read. It is still admitted when changes no longer are.
+    Read,
+    /// A renewal, a step of a lock, or a retry. It is still admitted when reads no longer are.
+    Reserved,
+    /// A health check, or anything else that may need no token. These count apart from all others.
+    Probe,
+}
+
+/// A request in progress. It counts until it is dropped.
+#[derive(Debug)]
+#[must_use]
+pub struct Admitted {
+    admission: Arc<Admission>,
+    class: Class,
+    pool: Pool,
+    bytes: usize,
+}
+
+/// Why a request is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Overload {
+    /// Too many requests are in progress.
+    Count,
+    /// They take too much memory.
+    Bytes,
+    /// A command would wait for too long.
+    Wait,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Pool {
+    Requests,
+    Probes,
+    /// The member's copies of commands, which stay if their requests are cancelled.
+    Commands,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Used {
+    count: usize,
+    bytes: usize,
+}
+
+impl Admission {
+    /// Admits a request, before its body is read.
+    ///
+    /// # Errors
+    /// If the node is overloaded for requests of this class.
+    pub fn admit(self: &Arc<Self>, class: Class) -> Result<Admitted, Overload> {
+        let pool = if class == Class::Probe { Pool::Probes } else { Pool::Requests };
+        let mut used = self.lock();
+        if class == Class::Change && self.is_backed_up.load(Ordering::Relaxed) {
+            return Err(Overload::Wait);
+        }
+        if matches!(class, Class::Change | Class::Reserved) {
+            class.check(used[Pool::Commands as usize].plus(REQUEST))?;
+        }
+        used[pool as usize] = class.check(used[pool as usize].plus(REQUEST))?;
+        Ok(Admitted { admission: Arc::clone(self), class, pool, bytes: REQUEST.bytes })
+    }
+
+    /// Whether the requests in progress leave no room for a change.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        Class::Change.check(self.lock()[Pool::Requests as usize].plus(REQUEST)).is_err()
+    }
+
+    /// Counts a command of an admitted request.
+    pub(crate) fn count_command(self: &Arc<Self>, bytes: usize) -> Admitted {
+        let used = &mut self.lock()[Pool::Commands as usize];
+        *used = used.plus(Used { count: 1, bytes });
+        Admitted { admission: Arc::clone(self), class: Class::Change, pool: Pool::Commands, bytes }
+    }
+
+    /// Records how long a new command would wait before the member sends it.
+    pub(crate) fn expect_wait(&self, wait: Ticks) {
+        self.is_backed_up.store(wait > MAX_WAIT, Ordering::Relaxed);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, [Used; 3]> {
+        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Admitted {
+    /// Counts the memory of the request's body or response, instead of any less that it has counted.
+    ///
+    /// # Errors
+    /// If the node lacks that memory for requests of this class.
+    pub fn hold(&mut self, bytes: usize) -> Result<(), Overload> {
+        let more = REQUEST.bytes.saturating_add(bytes).saturating_sub(self.bytes);
+        if more > 0 {
+            let used = &mut self.admission.lock()[self.pool as usize];
+            *used = self.class.check(used.plus(Used { count: 0, bytes: more }))?;
+            self.bytes += more;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Admitted {
+    fn drop(&mut self) {
+        let used = &mut self.admission.lock()[self.pool as usize];
+        (used.count, used.bytes) = (used.count - 1, used.bytes - self.bytes);
+    }
+}
+
+impl Class {
+    /// Refuses to fill a pool further than this class may.
+    fn check(self, used: Used) -> Result<Used, Overload> {
+        let shares = match self {
+            Self::Change => 3,
+            Self::Read => 4,
+            Self::Reserved => 5,
+            Self::Probe => 1,
+        };
+        (used.bytes <= shares * SHARE.bytes).ok_or(Overload::Bytes)?;
+        (used.count <= shares * SHARE.count).ok_or(Overload::Count)?;
+        Ok(used)
+    }
+}
+
+impl Used {
+    const fn plus(self, more: Self) -> Self {
+        Self { count: self.count + more.count, bytes: self.bytes.saturating_add(more.bytes) }
+    }
+}
+
+impl fmt::Display for Overload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Count => "the node is overloaded: too many requests are in progress",
+            Self::Bytes => "the node is overloaded: its requests take too much memory",
+            Self::Wait => "the node is overloaded: changes arrive faster than the cluster commits",
+        })
+    }
+}
+
+/// The unit of the limits.
+const SHARE: Used = Used { count: 4096, bytes: 32 << 20 };
+/// About what a request takes besides its body.
+const REQUEST: Used = Used { count: 1, bytes: 4 << 10 };
+/// Clients commonly give up after five seconds.
+const MAX_WAIT: Ticks = Ticks(2_000_000);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fill(admission: &Arc<Admission>, class: Class, bytes: usize) -> Vec<Admitted> {
+        let admit = || {
+            let mut admitted = admission.admit(class).ok()?;
+            admitted.hold(bytes).ok().map(|()| admitted)
+        };
+        std::iter::from_fn(admit).collect()
+    }
+
+    #[test]
+    fn each_class_keeps_a_reserve_against_those_before_it() {
+        let admission = Arc::default();
+        for (bytes, per_share) in [(0, 4096), ((64 << 10) - REQUEST.bytes, 512)] {
+            let classes = [Class::Change, Class::Read, Class::Reserved, Class::Probe];
+            let all = classes.map(|class| fill(&admission, class, bytes));
+            assert_eq!(all.each_ref().map(Vec::len), [3, 1, 1, 1].map(|it| it * per_share));
+            assert!(admission.is_full());
+            drop(all);
+            assert!(!admission.is_full());
+        }
+    }
+
+    #[test]
+    fn a_flood_of_probes_leaves_all_room_to_the_others() {
+        let admission = Arc::default();
+        let _probes = fill(&admission, Class::Probe, 0);
+        assert_eq!(fill(&admission, Class::Reserved, 0).len(), 5 * SHARE.count);
+    }
+
+    #[test]
+    fn commands_count_after_their_requests_are_cancelled() {
+        let admission = Arc::<Admission>::default();
+        let cancel =
+            || admission.admit(Class::Change).ok().map(|_| admission.count_command(1 << 20));
+        let commands: Vec<_> = std::iter::from_fn(cancel).collect();
+        assert_eq!(commands.len(), 96);
+        assert!(admission.admit(Class::Read).is_ok() && admission.admit(Class::Reserved).is_ok());
+        drop(commands);
+        assert!(cancel().is_some());
+    }
+
+    #[test]
+    fn a_long_wait_refuses_only_changes() {
+        let admission = Arc::<Admission>::default();
+        admission.expect_wait(MAX_WAIT.plus(Ticks(1)));
+        assert_eq!(admission.admit(Class::Change).err(), Some(Overload::Wait));
+        assert!(admission.admit(Class::Read).is_ok() && admission.admit(Class::Reserved).is_ok());
+        admission.expect_wait(MAX_WAIT);
+        assert!(admission.admit(Class::Change).is_ok());
+    }
+}
