@@ -4,10 +4,10 @@
 
 # These use real processes, threads and clocks.
 readonly WAITING=' (host|host/(http|server|store)|tests/promises)$'
-# The suites of the gate, as cargo selects them and as the lists name them. `product` is only there to make
-# cargo build that simulator's program.
-readonly GATE_TARGETS=(--test={processes,udp,stored,manual,product})
-readonly GATE='/(processes|udp|stored|manual)-[0-9a-f]+ '
+# The suites of the gate, as cargo selects them and as the lists name them. `load` also makes cargo build
+# the program of the product's simulator.
+readonly GATE_TARGETS=(--test={processes,udp,stored,manual,load})
+readonly GATE='/(processes|udp|stored|manual|load)-[0-9a-f]+ '
 # Ends a suite that hangs. The tests that were still running have been named by then.
 readonly DEADLINE=(timeout --foreground --verbose 30m)
 # Gives each test a network namespace and a deadline.
