@@ -168,7 +168,7 @@
 //!
 //! - `alloc` moves the tables of sessions, requests and clients to the heap, and adds commands that
 //!   exceed one entry (`Node::allow_long_commands`). It also lets a lagging follower catch up from
-//!   entries on the leader's disk, and keeps more chunks of a snapshot in flight.
+//!   entries on the leader's disk.
 //! - `defmt` derives `defmt::Format` for the public types.
 //! - `envelope` adds `Envelope`, which encrypts and authenticates datagrams.
 //! - `ring` makes `Envelope` several times as fast on a server, and needs a C compiler. Nodes with

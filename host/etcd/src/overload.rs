@@ -48,7 +48,7 @@ fn a_full_node_refuses_changes_before_their_bodies_and_keeps_its_reserves() {
         assert!(node.ask("GET /health", 0).await.starts_with("HTTP/1.1 200"));
         let retry = node.ask("POST /v1/retry", 5).await;
         assert!(
-            retry.starts_with("HTTP/1.1 504") && !retry.contains("nothing happened"),
+            retry.starts_with("HTTP/1.1 503") && !retry.contains("nothing happened"),
             "{retry}"
         );
     });

@@ -63,7 +63,7 @@ impl Problem {
             return self;
         }
         let why = format!("{}; the outcome is still unknown: send the token again", self.why);
-        Self::new(StatusCode::GATEWAY_TIMEOUT, why)
+        Self::new(self.status, why)
     }
 
     pub const fn status(&self) -> StatusCode {
