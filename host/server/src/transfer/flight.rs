@@ -39,6 +39,8 @@ pub struct Flight {
     /// When the flight last timed out, and how many probes that still allows.
     probed_at: Ticks,
     probes: usize,
+    /// Whether a later item has shown an earlier one to be lost.
+    has_lost: bool,
 }
 
 struct Sent {
@@ -64,6 +66,7 @@ impl Flight {
             news_at: now,
             probed_at: now,
             probes: 0,
+            has_lost: false,
         }
     }
 
@@ -114,6 +117,7 @@ impl Flight {
             place += 1;
             if is_passed && !self.confirmed[sent.item] {
                 self.lost.push_back(sent.item);
+                self.has_lost = true;
             }
             !is_passed && !self.confirmed[sent.item]
         });
@@ -174,14 +178,16 @@ impl Flight {
     }
 
     fn timeout(&self) -> Ticks {
-        self.round_trip.times(2).max(MIN_TIMEOUT)
+        self.round_trip.times(2).max(if self.has_lost { LOSSY_TIMEOUT } else { MIN_TIMEOUT })
     }
 }
 
 const BOUNDS: WindowBounds = WindowBounds { datagram: DATAGRAM_BYTES, tolerance: Ticks(12_500) };
 /// The items that a timeout repeats.
 const PROBES: usize = 2;
+/// Until something is lost, silence usually means a busy machine or a slow link.
 const MIN_TIMEOUT: Ticks = Ticks(5_000);
+const LOSSY_TIMEOUT: Ticks = Ticks(1_000);
 const MIN_STALL: Ticks = Ticks(250_000);
 
 #[cfg(test)]
