@@ -618,8 +618,9 @@ pub enum Answer<'a> {
         /// The latest of those, without its value.
         #[serde(borrow)]
         before: Option<Listed<'a>>,
-        /// Whether a key has exactly that version.
-        is_taken: bool,
+        /// A key with exactly that version, likewise.
+        #[serde(borrow)]
+        at: Option<Listed<'a>>,
     },
 }
 

@@ -227,7 +227,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let size = self.raft.command_limit().saturating_sub(PART_OVERHEAD).max(1);
         let most = (self.raft.window_bytes().saturating_mul(2) / size).max(2);
         let before = run.proposed;
-        while self.long.uncommitted.len() < most && self.raft.admit_part() {
+        while self.long.uncommitted.len() < most
+            && self.raft.admit_part(self.long.uncommitted.len().saturating_mul(size))
+        {
             let rest = run.bytes.get(run.proposed..).unwrap_or_default();
             let bytes = rest.get(..size).unwrap_or(rest);
             let piece = Piece::Part { offset: run.proposed, total: run.bytes.len(), bytes };

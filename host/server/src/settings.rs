@@ -124,7 +124,6 @@ impl Default for Settings {
             priority: 100,
             log_bytes: 16 << 20,
             log_entries: 1 << 19,
-            // Twice as much could overflow a follower's socket under Linux's default limits.
             window_bytes: 4 << 20,
             command_bytes: COMMAND_BYTES,
             // No cap: congestion control finds the rate.

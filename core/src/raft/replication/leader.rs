@@ -231,13 +231,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Whether this follower was heard recently, needs no compacted entry, and lags by at most
-    /// `bytes`. Most of that may wait for its disk, but little may wait for a slow link.
+    /// `bytes`. A large window must not hide a stuck disk or a slow link, so the committed entries
+    /// that it lacks must also be in proportion to the current load.
     pub(in crate::raft) fn keeps_up(&self, peer: usize, bytes: usize) -> bool {
         let Some(progress) = self.role.progress(peer) else { return false };
         let lacking = self.log.bytes_between(progress.matched, self.last_sendable_index(peer));
-        let unsent = self.log.bytes_between(progress.next.previous(), self.commit);
+        let load = self.log.bytes_between(self.commit, self.log.last().index);
+        let usual = USUAL_WINDOW_BYTES.saturating_add(load.saturating_mul(2));
         matches!(progress.catch_up, CatchUp::Log)
-            && unsent <= USUAL_WINDOW_BYTES
+            && self.log.bytes_between(progress.matched, self.commit) <= usual
             && !self.is_witness_at(peer)
             && progress.matched >= self.log.base().index
             && self.is_alive(progress)

@@ -227,8 +227,19 @@ impl Progress {
         true
     }
 
-    /// Handles a timeout with several datagrams of entries unacknowledged. They may only be waiting
-    /// for the follower's disk, so heartbeat `number` asks for them before any is resent.
+    /// Whether a timeout should ask for the last entry before any is resent. Several datagrams of
+    /// entries may only be waiting for the follower's disk. A heartbeat must be able to name it.
+    pub(crate) fn should_ask<M: Memory>(&self, log: &Log<M>, datagram: u16) -> bool {
+        let is_known = self.next > log.base().index;
+        #[cfg(feature = "alloc")]
+        let is_known =
+            is_known || self.backlog.is_some_and(|it| it.last_sent.index.next() == self.next);
+        matches!(self.probe, Probe::No | Probe::Tail)
+            && is_known
+            && self.unacknowledged_bytes(log) > datagram.into()
+    }
+
+    /// Handles such a timeout. The heartbeat will be datagram `number`.
     pub(crate) const fn ask_for_tail(&mut self, number: u64) {
         self.probe = Probe::Tail;
         self.is_heartbeat_due = true;

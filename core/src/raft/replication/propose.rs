@@ -76,14 +76,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.propose_at_level(FIRST_LEVEL, write)
     }
 
-    /// Whether a part of a long command may be appended. If the log is too full, compaction becomes
+    /// Whether another part may follow `uncommitted_bytes` of them. If the log is too full, compaction becomes
     /// due.
     ///
     /// Parts wait on the leader, and would take all freed space before any client could retry a
     /// short command.
     #[cfg(feature = "alloc")]
-    pub(crate) fn admit_part(&mut self) -> bool {
-        if self.is_network_behind() {
+    pub(crate) fn admit_part(&mut self, uncommitted_bytes: usize) -> bool {
+        if self.is_network_behind(uncommitted_bytes) {
             return false;
         }
         let has_room = self.log.has_spare_room(self.entry_limit);
@@ -94,16 +94,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         has_room
     }
 
-    /// Whether a new entry would wait for a round trip before it is sent to a server that its commit
-    /// needs.
+    /// Whether these bytes of parts would make a new entry wait for a round trip, before it is sent to
+    /// a server that its commit needs. Short commands do not count, or they would starve the parts.
     #[cfg(feature = "alloc")]
-    fn is_network_behind(&self) -> bool {
+    fn is_network_behind(&self, part_bytes: usize) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let voters = self.alive(leader).intersection(self.quorums.peers());
         let servers = voters.difference(self.witnesses).difference(leader.unavailable);
         let with_room = servers.intersection(leader.followers_with(|progress| {
             let unsent = self.log.bytes_between(progress.next.previous(), self.log.last().index);
-            u32::try_from(unsent)
+            u32::try_from(unsent.min(part_bytes))
                 .is_ok_and(|it| it < progress.congestion.window(self.options.datagram))
         }));
         with_room != servers && !self.quorums.has_quorum(with_room)

@@ -60,10 +60,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             progress.timer.stop();
             progress.timer.back_off();
             self.pending_sends.insert(peer);
-            let is_pipelined =
-                matches!(progress.probe, Probe::No | Probe::Tail) && !link.sizes.is_witness();
-            if is_pipelined && progress.unacknowledged_bytes(&self.log) > link.sizes.datagram.into()
-            {
+            if !link.sizes.is_witness() && progress.should_ask(&self.log, link.sizes.datagram) {
                 progress.ask_for_tail(link.number.saturating_add(1));
                 continue;
             }

@@ -284,6 +284,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             // this one.
             return self.start_snapshot_transfer(peer);
         }
+        if progress.probe == Probe::Tail {
+            // A follower with pieces of an old transfer rejects a heartbeat in this way.
+            progress.retransmit();
+            self.pending_sends.insert(peer);
+        }
         let CatchUp::Snapshot(chunks) = &mut progress.catch_up else { return self.count_stale() };
         if chunks.name.last.index != reply.last {
             let chunks = *chunks;

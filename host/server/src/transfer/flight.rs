@@ -123,9 +123,12 @@ impl Flight {
         });
     }
 
-    /// Restarts the time after which the flight [stalls](Self::stalls_at).
-    pub const fn resume(&mut self, now: Ticks) {
+    /// Starts again after a [stall](Self::stalls_at). That says nothing about the path's capacity, and
+    /// what was in flight is lost.
+    pub fn resume(&mut self, now: Ticks) {
         self.news_at = now;
+        self.lost.extend(self.sent.drain(..).map(|sent| sent.item));
+        self.path.congestion.forget();
     }
 
     /// The next item to send.

@@ -265,9 +265,8 @@ impl InLine {
                     return self.decide(now);
                 }
             }
-            (Goal::Count(count), Answer::Place { ahead, before, is_taken }) => {
-                // One entry creates one place, so the version tells it from all others.
-                count.is_there = *is_taken;
+            (Goal::Count(count), Answer::Place { ahead, before, at }) => {
+                count.is_there = at.is_some_and(|at| at.key == self.key);
                 count.ahead = usize::try_from(*ahead).unwrap_or(usize::MAX);
                 count.before = before.map(|before| (before.key.to_vec(), before.version));
                 return self.decide(now);

@@ -41,18 +41,17 @@ impl Store {
     }
 
     pub(super) fn place(&self, prefix: &[u8], wanted: u64) -> Answer<'_> {
-        let (mut ahead, mut before, mut is_taken) = (0, None::<Listed<'_>>, false);
+        let (mut ahead, mut before, mut at) = (0, None::<Listed<'_>>, None);
         for (key, record) in self.listed(prefix, None) {
-            let version = self.version_of(record);
-            is_taken |= version == wanted;
-            if version < wanted {
+            let listed = Listed { key, version: self.version_of(record), value: Shown::Whole(&[]) };
+            if listed.version < wanted {
                 ahead += 1;
-                if before.is_none_or(|before| before.version < version) {
-                    before = Some(Listed { key, version, value: Shown::Whole(&[]) });
-                }
+                before = before.filter(|it| it.version > listed.version).or(Some(listed));
+            } else if listed.version == wanted {
+                at = Some(listed);
             }
         }
-        Answer::Place { ahead, before, is_taken }
+        Answer::Place { ahead, before, at }
     }
 
     pub(super) fn long_list(

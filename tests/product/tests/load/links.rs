@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use coracle_devices::network::{Address, Bottleneck, LinkConditions};
 use coracle_devices::queue::Micros;
-use coracle_product::{FAIR, Sim, Spec};
+use coracle_product::{Entry, FAIR, Sim, Spec};
 use coracle_store::{Change, Client};
 
 use crate::writers::Writers;
@@ -83,6 +83,39 @@ fn ordinary_writes_fill_a_link_with_a_short_queue() {
             assert_eq!(term(sim), before);
         });
     }
+}
+
+#[test]
+fn short_writes_that_fill_a_link_do_not_starve_a_long_one() {
+    play(|sim| {
+        let [leader, _] = trio(sim, &defaults());
+        let mut writers = Writers::new(sim, leader, 200, 100);
+        narrow_followers(sim, leader, 1, 100);
+        let world = sim.clone();
+        sim.spawn(move || _ = writers.run(&world, 60 * SECOND));
+        sim.sleep(SECOND);
+        let start = sim.now();
+        sim.client(&[leader]).change(&Change::new().set("long", vec![7; 20_000])).unwrap();
+        assert!(sim.now() < start + 4 * SECOND);
+    });
+}
+
+#[test]
+fn a_newcomer_whose_disk_hangs_gets_no_vote_for_its_receipts() {
+    play(|sim| {
+        sim.cluster(1, &defaults());
+        let mut client = sim.client(&[1]);
+        client.change(&Change::new().set("long", vec![7; 1_000_000])).unwrap();
+        let entry = Entry::Joins { via: vec![1], is_voter: true };
+        let id = sim.install(Spec { entry, ..defaults() });
+        sim.narrow(node(1), node(id), bottleneck(10, 100));
+        sim.start(id);
+        sim.until("it has stored some", || sim.status(id).unwrap().durable.0 > 50);
+        sim.hang_disk(id, 60 * SECOND);
+        sim.sleep(3 * SECOND);
+        client.change(&Change::new().set("short", "value")).unwrap();
+        assert!(sim.now() < 30 * SECOND);
+    });
 }
 
 #[test]

@@ -84,7 +84,7 @@ fn transfer(
 const DISTANT: LinkConditions =
     LinkConditions { latency: Micros(25_000), jitter: Micros(0), ..FAIR };
 /// The program's default, and one that stays within the follower's bitmap.
-const WINDOW: usize = 128 << 10;
+const WINDOW: usize = 4 << 20;
 const NARROW_WINDOW: usize = 64 << 10;
 /// A little less than a chunk holds.
 const CHUNK_MEGABYTES: f64 = 0.001_1;

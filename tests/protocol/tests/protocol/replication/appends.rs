@@ -6,8 +6,8 @@ use coracle::internal::RaftInternals;
 use coracle::{Index, NodeId, Options, Part, Ticks, Timing};
 
 use crate::support::harness::{
-    Bench, HEARTBEAT, Large, ONE, Sent, THREE, TWO, at, entries, heartbeat, matched, mismatch,
-    options, voters,
+    Bench, HEARTBEAT, Large, ONE, Sent, THREE, TWO, at, chunk_taken, entries, heartbeat, matched,
+    mismatch, options, voters,
 };
 
 /// A leader with a large window, whose followers are up to date.
@@ -124,6 +124,20 @@ fn after_a_timeout_a_follower_is_asked_for_the_last_entry_before_several_are_res
     // It has restarted, and lost them.
     bench.hears(THREE, mismatch(term, *asked.last().unwrap(), before));
     assert_eq!(reached(&bench.drive(), THREE), (last.index, 4));
+}
+
+/// A follower that still holds pieces of a snapshot answers a heartbeat that it cannot match so.
+#[test]
+fn a_chunk_reply_to_that_question_makes_the_leader_resend() {
+    let mut bench = leader(&wide());
+    let (term, before) = (bench.raft.term().0, bench.raft.last().index.0);
+    let last = (0..4).map(|_| bench.propose(&[7; 100])).last().unwrap();
+    let mut sent = bench.drive();
+    bench.accepts(&sent, ONE);
+    sent = bench.pass(HEARTBEAT);
+    let (echo, _) = sent.appends_to(THREE).find(|(_, append)| append.prev == last).unwrap();
+    bench.hears(THREE, chunk_taken(term, echo, 1, 1, 0));
+    assert_eq!(reached(&bench.drive(), THREE), (Index(before + 1), 1));
 }
 
 #[test]
