@@ -121,8 +121,9 @@ impl Method {
     pub const fn class(self) -> Class {
         use Unary::*;
         match self {
-            Self::Unary(Put | DeleteRange | Txn | Compact | Grant | Revoke) => Class::Change,
-            Self::Unary(Range | TimeToLive | Leases | Leader | Defragment)
+            Self::Unary(Put | DeleteRange | Txn | Compact) => Class::Change,
+            // A lock needs a lease, but a flood of those must not take the place of renewals.
+            Self::Unary(Grant | Revoke | Range | TimeToLive | Leases | Leader | Defragment)
             | Self::Streaming(Streaming::Watch | Streaming::Observe) => Class::Read,
             Self::Unary(Lock | Unlock | Campaign | Proclaim | Resign)
             | Self::Streaming(Streaming::KeepAlive) => Class::Reserved,

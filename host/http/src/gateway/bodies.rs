@@ -139,7 +139,7 @@ impl Bodies {
             }
             // A short body is copied into its command. A long one has the budget for that.
             let is_short = self.requests.is_exempt(length);
-            admitted.hold(if is_short { 2 * length } else { WAITING_BODY_BYTES })?;
+            admitted.hold_body(length, if is_short { 2 * length } else { WAITING_BODY_BYTES })?;
             // All at once, because half-read bodies could block each other. And only now, so that
             // a mere Content-Length reserves nothing.
             if !is_short && reservation.bytes() == 0 {

@@ -4,17 +4,32 @@
 //! would have to wait too long for the commands before it.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use coracle::Ticks;
+use crate::limits::SHORT_BYTES;
 
 /// What a node has admitted. All its gateways share one.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Admission {
     /// By [`Pool`].
-    used: Mutex<[Used; 3]>,
-    is_backed_up: AtomicBool,
+    used: Mutex<[Used; 4]>,
+    /// The member's last [`Headroom`].
+    is_queue_full: AtomicBool,
+    timely_bytes: AtomicUsize,
+}
+
+/// What more a member's cluster can commit before clients give up.
+#[derive(Clone, Copy, Debug)]
+pub struct Headroom {
+    /// Whether another command would wait too long before it starts.
+    pub is_queue_full: bool,
+    /// How many bytes of commands may be unfinished.
+    pub bytes: usize,
+}
+
+impl Headroom {
+    pub const UNLIMITED: Self = Self { is_queue_full: false, bytes: usize::MAX };
 }
 
 /// The kind of a request, which its route shows.
@@ -22,7 +37,7 @@ pub struct Admission {
 pub enum Class {
     /// An ordinary command.
     Change,
-    /// An ordinary read. It is still admitted when changes no longer are.
+    /// An ordinary read, or the grant or end of a lease in etcd's API. It is still admitted when changes no longer are.
     Read,
     /// A renewal, a step of a lock, or a retry. It is still admitted when reads no longer are.
     Reserved,
@@ -56,13 +71,21 @@ enum Pool {
     Requests,
     Probes,
     /// The member's copies of commands, which stay if their requests are cancelled.
-    Commands,
+    ShortCommands,
+    LongCommands,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Used {
     count: usize,
     bytes: usize,
+}
+
+impl Default for Admission {
+    fn default() -> Self {
+        let (used, is_queue_full) = Default::default();
+        Self { used, is_queue_full, timely_bytes: AtomicUsize::new(usize::MAX) }
+    }
 }
 
 impl Admission {
@@ -73,11 +96,11 @@ impl Admission {
     pub fn admit(self: &Arc<Self>, class: Class) -> Result<Admitted, Overload> {
         let pool = if class == Class::Probe { Pool::Probes } else { Pool::Requests };
         let mut used = self.lock();
-        if class == Class::Change && self.is_backed_up.load(Ordering::Relaxed) {
-            return Err(Overload::Wait);
-        }
-        if matches!(class, Class::Change | Class::Reserved) {
-            class.check(used[Pool::Commands as usize].plus(REQUEST))?;
+        let is_late = self.is_queue_full.load(Ordering::Relaxed)
+            || self.is_late(used[Pool::ShortCommands as usize]);
+        (class != Class::Change || !is_late).ok_or(Overload::Wait)?;
+        if class != Class::Probe {
+            class.check(commands(&used).plus(REQUEST))?;
         }
         used[pool as usize] = class.check(used[pool as usize].plus(REQUEST))?;
         Ok(Admitted { admission: Arc::clone(self), class, pool, bytes: REQUEST.bytes })
@@ -91,22 +114,46 @@ impl Admission {
 
     /// Counts a command of an admitted request.
     pub(crate) fn count_command(self: &Arc<Self>, bytes: usize) -> Admitted {
-        let used = &mut self.lock()[Pool::Commands as usize];
+        let pool = if bytes > SHORT_BYTES { Pool::LongCommands } else { Pool::ShortCommands };
+        let used = &mut self.lock()[pool as usize];
         *used = used.plus(Used { count: 1, bytes });
-        Admitted { admission: Arc::clone(self), class: Class::Change, pool: Pool::Commands, bytes }
+        Admitted { admission: Arc::clone(self), class: Class::Change, pool, bytes }
     }
 
-    /// Records how long a new command would wait before the member sends it.
-    pub(crate) fn expect_wait(&self, wait: Ticks) {
-        self.is_backed_up.store(wait > MAX_WAIT, Ordering::Relaxed);
+    pub(crate) fn set_headroom(&self, headroom: Headroom) {
+        self.is_queue_full.store(headroom.is_queue_full, Ordering::Relaxed);
+        self.timely_bytes.store(headroom.bytes, Ordering::Relaxed);
     }
 
-    fn lock(&self) -> MutexGuard<'_, [Used; 3]> {
+    /// Whether a command behind these would be too late.
+    fn is_late(&self, ahead: Used) -> bool {
+        ahead.bytes > self.timely_bytes.load(Ordering::Relaxed)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, [Used; 4]> {
         self.used.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
+fn commands(used: &[Used; 4]) -> Used {
+    used[Pool::ShortCommands as usize].plus(used[Pool::LongCommands as usize])
+}
+
 impl Admitted {
+    /// Counts a body of which `length` bytes have arrived, and which takes this much `memory`.
+    ///
+    /// # Errors
+    /// As for [`hold`](Self::hold), or if it is a long change that would wait too long. Short
+    /// commands pass long ones, so [`admit`](Admission::admit) has not counted those.
+    pub fn hold_body(&mut self, length: usize, memory: usize) -> Result<(), Overload> {
+        let is_new = self.bytes < REQUEST.bytes.saturating_add(memory);
+        if is_new && self.class == Class::Change && length > SHORT_BYTES {
+            let ahead = commands(&self.admission.lock());
+            (!self.admission.is_late(ahead)).ok_or(Overload::Wait)?;
+        }
+        self.hold(memory)
+    }
+
     /// Counts the memory of the request's body or response, instead of any less that it has counted.
     ///
     /// # Errors
@@ -164,8 +211,6 @@ impl fmt::Display for Overload {
 const SHARE: Used = Used { count: 4096, bytes: 32 << 20 };
 /// About what a request takes besides its body.
 const REQUEST: Used = Used { count: 1, bytes: 4 << 10 };
-/// Clients commonly give up after five seconds.
-const MAX_WAIT: Ticks = Ticks(2_000_000);
 
 #[cfg(test)]
 mod tests {
@@ -214,10 +259,12 @@ mod tests {
     #[test]
     fn a_long_wait_refuses_only_changes() {
         let admission = Arc::<Admission>::default();
-        admission.expect_wait(MAX_WAIT.plus(Ticks(1)));
+        admission.set_headroom(Headroom { is_queue_full: true, bytes: usize::MAX });
         assert_eq!(admission.admit(Class::Change).err(), Some(Overload::Wait));
         assert!(admission.admit(Class::Read).is_ok() && admission.admit(Class::Reserved).is_ok());
-        admission.expect_wait(MAX_WAIT);
-        assert!(admission.admit(Class::Change).is_ok());
+        admission.set_headroom(Headroom { is_queue_full: false, bytes: 5000 });
+        let _long = admission.count_command(6000);
+        let hold = |length| admission.admit(Class::Change)?.hold_body(length, length);
+        assert_eq!([hold(100), hold(2000)], [Ok(()), Err(Overload::Wait)]);
     }
 }

@@ -51,7 +51,7 @@ impl<M: ThreadMachine> Inbox<M> {
     #[inline]
     pub fn deliver(&self, member: &mut Member<M>, now: impl Fn() -> Ticks) {
         // The last round has started all that it could, so what is queued now really waits.
-        self.admission.expect_wait(member.commands.expected_wait());
+        self.admission.set_headroom(member.commands.headroom());
         self.is_woken.swap(false, Ordering::SeqCst);
         while let Ok(request) = self.receiver.try_recv() {
             member.on_request(now(), request);

@@ -160,7 +160,7 @@ const fn bottleneck(megabits: u64, queue_ms: u64) -> Bottleneck {
     Bottleneck::new(megabits * 1_000_000, Micros(queue_ms * 1000))
 }
 
-fn narrow_followers(sim: &Sim, leader: u32, megabits: u64, queue_ms: u64) {
+pub fn narrow_followers(sim: &Sim, leader: u32, megabits: u64, queue_ms: u64) {
     for follower in (1..=3).filter(|id| *id != leader) {
         sim.narrow(node(leader), node(follower), bottleneck(megabits, queue_ms));
     }

@@ -11,6 +11,7 @@ use coracle_server::internal::encoding::encode;
 use coracle_server::internal::{Class, HandleInternals, Submission, Submitted};
 use coracle_store::internal::direct;
 
+use crate::links::narrow_followers;
 use crate::writers::{Writers, outcome};
 use crate::{SECOND, defaults, play, term, trio};
 
@@ -38,6 +39,23 @@ fn a_hundred_times_the_writers_get_the_best_rate_and_end_no_lease() {
             assert_eq!(onset.failed + flooded.failed, 0, "what is admitted succeeds");
             assert!(slowest_renewal.get() < SECOND / 10);
             assert_eq!(term(sim), before);
+        });
+    }
+}
+
+#[test]
+fn behind_a_narrow_link_what_is_admitted_ends_before_its_client_gives_up() {
+    for (megabits, count, bytes) in [(4, 60, 100_000), (2, 1000, 4000), (1, 1000, 900)] {
+        play(move |sim| {
+            let [leader, _] = trio(sim, &defaults());
+            let mut writers = Writers::new(sim, leader, count, bytes);
+            narrow_followers(sim, leader, megabits, 100);
+            // Nothing is known about the link while the first of them are admitted.
+            writers.run(sim, 20 * SECOND);
+            let counts = writers.run(sim, 10 * SECOND);
+            println!("{count} writers of {bytes} bytes at {megabits} Mbit/s: {counts:?} in 10 s");
+            assert!(counts.failed == 0 && counts.slowest < 4 * SECOND);
+            assert!(counts.done * bytes as u64 >= megabits * 1_250_000 * 8 / 10);
         });
     }
 }

@@ -19,7 +19,7 @@ pub struct Writers {
     /// The writers that have nothing in progress, and those that pause after a refusal.
     ready: usize,
     pausing: VecDeque<Duration>,
-    waiting: Vec<(Pending<Submitted<Response>>, Admitted)>,
+    waiting: Vec<(Pending<Submitted<Response>>, Admitted, Duration)>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,6 +28,8 @@ pub struct Counts {
     pub refused: u64,
     /// The changes that were admitted, and did not succeed.
     pub failed: u64,
+    /// The longest time that an admitted change took.
+    pub slowest: Duration,
 }
 
 impl Writers {
@@ -53,9 +55,9 @@ impl Writers {
             }
             for _ in 0..self.ready.min(BATCH) {
                 self.ready -= 1;
-                if let Ok(admitted) = self.handle.admission().admit(Class::Change) {
+                if let Some(admitted) = self.admit() {
                     let submission = Submission::new(self.command.clone()).within(LIMIT);
-                    self.waiting.push((self.handle.submit(submission), admitted));
+                    self.waiting.push((self.handle.submit(submission), admitted, sim.now()));
                 } else {
                     counts.refused += 1;
                     self.pausing.push_back(sim.now() + PAUSE);
@@ -63,17 +65,23 @@ impl Writers {
             }
             sim.serve_handles(self.id);
             sim.sleep(TURN);
-            self.waiting.retain_mut(|(pending, _)| {
+            self.waiting.retain_mut(|(pending, _, since)| {
                 let Some(outcome) = outcome(pending) else { return true };
                 match outcome {
                     Ok(Submitted::Applied { response: Response::Done, .. }) => counts.done += 1,
                     _ => counts.failed += 1,
                 }
+                counts.slowest = counts.slowest.max(sim.now().saturating_sub(*since));
                 self.ready += 1;
                 false
             });
         }
         counts
+    }
+
+    fn admit(&self) -> Option<Admitted> {
+        let mut admitted = self.handle.admission().admit(Class::Change).ok()?;
+        admitted.hold_body(self.command.len(), 2 * self.command.len()).ok().map(|()| admitted)
     }
 }
 

@@ -15,10 +15,11 @@ use coracle::{
 };
 use rand_chacha::ChaCha8Rng;
 
-use super::pace::Pace;
+use super::pace::{Backlog, Pace};
 use super::share::{FLOOR, Share};
 use crate::addressing::server;
 use crate::failure::{Effect, Failure, Reason, Why, member_ended, not_started};
+use crate::handle::admission::Headroom;
 use crate::handle::request::{Done, Ending};
 use crate::handle::submission::{Kind, Submission};
 use crate::limits::{DATAGRAM_BYTES, SHORT_BYTES};
@@ -91,6 +92,7 @@ struct Running {
     /// `None` once it has ended.
     caller: Option<Caller>,
     queue: Queue,
+    length: usize,
     started_at: Ticks,
     /// Whether the cluster has answered it.
     is_answered: bool,
@@ -134,12 +136,20 @@ impl Commands {
         self.running.is_empty() && self.queues.iter().all(VecDeque::is_empty)
     }
 
-    /// How long a new command would wait before it starts.
+    /// What more the cluster could commit in time.
     #[inline]
-    pub fn expected_wait(&self) -> Ticks {
+    pub fn headroom(&self) -> Headroom {
+        let Some(oldest) = self.running.iter().find(|it| it.queue != Queue::Renewals) else {
+            return Headroom::UNLIMITED;
+        };
         let waiting = [Queue::Slow, Queue::Quick].map(|queue| self.queues[queue as usize].len());
-        let running = self.running.len() - self.counts[Queue::Renewals as usize];
-        self.pace.wait(waiting.iter().sum(), running)
+        let backlog = Backlog {
+            waiting: waiting.iter().sum(),
+            running: self.running.len() - self.counts[Queue::Renewals as usize],
+            oldest: oldest.started_at,
+            progress_at: self.progress_at,
+        };
+        self.pace.headroom(backlog, self.now)
     }
 
     /// Advances the clock, and fails the commands that have taken too long.
@@ -311,6 +321,7 @@ impl Commands {
 
     fn start(&mut self, queue: Queue, mut submission: Submission, caller: Caller) {
         let bytes = std::mem::take(&mut submission.bytes);
+        let length = bytes.len();
         match self.start_client(&submission, bytes) {
             Ok(client) => {
                 let since = caller.since.max(self.moved_at[queue as usize]);
@@ -320,6 +331,7 @@ impl Commands {
                     submission,
                     caller: Some(Caller { since, ..caller }),
                     queue,
+                    length,
                     started_at: self.now,
                     is_answered: false,
                     is_blocked: false,
@@ -383,7 +395,7 @@ impl Commands {
             if ended.is_answered {
                 self.moved_at[ended.queue as usize] = self.now;
                 if ended.queue != Queue::Renewals {
-                    self.pace.on_answered(ended.started_at, self.now);
+                    self.pace.on_answered(ended.length, ended.started_at, self.now);
                 }
             }
             ended.client.restart(None);
