@@ -257,12 +257,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Handles a chunk reply of the current term.
     pub(in crate::raft) fn on_chunk_reply(&mut self, peer: usize, reply: &ChunkReply) {
-        let base = self.log.base().index;
-        let quota = self.expected_chunks();
-        let now = self.now;
-        let window = self.options.window_bytes;
-        let heartbeat = self.options.timing.heartbeat;
-        let bounds = self.chunk_bounds(peer);
+        let (base, now) = (self.log.base().index, self.now);
         let (Role::Leader(leader), Some(link)) = (&mut self.role, self.links.get(peer)) else {
             return self.count_stale();
         };
@@ -289,11 +284,24 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             progress.retransmit();
             self.pending_sends.insert(peer);
         }
-        let CatchUp::Snapshot(chunks) = &mut progress.catch_up else { return self.count_stale() };
+        let CatchUp::Snapshot(chunks) = progress.catch_up else { return self.count_stale() };
         if chunks.name.last.index != reply.last {
-            let chunks = *chunks;
             return self.on_reply_for_replaced_snapshot(peer, &chunks, reply.outcome);
         }
+        self.on_reply_for_current_snapshot(peer, reply);
+    }
+
+    fn on_reply_for_current_snapshot(&mut self, peer: usize, reply: &ChunkReply) {
+        let quota = self.expected_chunks();
+        let now = self.now;
+        let window = self.options.window_bytes;
+        let heartbeat = self.options.timing.heartbeat;
+        let bounds = self.chunk_bounds(peer);
+        let (Role::Leader(leader), Some(link)) = (&mut self.role, self.links.get(peer)) else {
+            return;
+        };
+        let Some(progress) = leader.progress.get_mut(peer) else { return };
+        let CatchUp::Snapshot(chunks) = &mut progress.catch_up else { return };
         let news = match reply.outcome {
             ChunkOutcome::Taken { upto, taken } => chunks.news(upto, taken),
             ChunkOutcome::TooLarge => 0,
