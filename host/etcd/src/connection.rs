@@ -1,15 +1,13 @@
 //! Serves one connection: HTTP/1 or HTTP/2, and on it JSON or gRPC.
 
 use std::convert::Infallible;
-use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_http::internal::{Grant, Lane, Peer, Protocol, Stream};
-use coracle_server::internal::{Admission, Admitted, Class};
+use coracle_server::internal::{Admission, Admitted, Class, Overload};
 use futures_util::stream::{self, StreamExt as _};
 use http_body_util::{Full, StreamBody};
 use hyper::body::{Frame, Incoming};
@@ -25,6 +23,7 @@ use tonic::body::Body;
 use crate::authority::{MAX_FRAME_BYTES, Repaired};
 use crate::cluster::{CLUSTER_VERSION, VERSION};
 use crate::error::{self, Error, Result};
+use crate::fairness::Turn;
 use crate::member::EtcdApi;
 use crate::methods::{Call, Format, Method, Streaming, Unary};
 use crate::quota::{MAX_STREAMS, Quota, StreamKind};
@@ -53,14 +52,14 @@ impl Protocol for EtcdApi {
             let service = service_fn(move |request| {
                 answer(Arc::clone(&self), Arc::clone(&client), quota.clone(), request)
             });
-            let builder = builder();
-            let mut connection =
-                pin!(builder.serve_connection(TokioIo::new(Repaired::new(stream)), service));
+            let (builder, turn) = (builder(), Turn::default());
+            let stream = TokioIo::new(turn.ration(Repaired::new(stream)));
+            let mut connection = pin!(builder.serve_connection(stream, service));
             let result = select! {
-                result = after_others(connection.as_mut()) => result,
+                result = turn.run(connection.as_mut()) => result,
                 () = peer.ended() => {
                     connection.as_mut().graceful_shutdown();
-                    connection.await
+                    turn.run(connection).await
                 }
             };
             if let Err(error) = result {
@@ -68,21 +67,6 @@ impl Protocol for EtcdApi {
             }
         })
     }
-}
-
-/// Lets the tasks that are ready run before each poll. Otherwise the runtime polls a connection
-/// right after each response, and each takes a system call and a packet of its own.
-async fn after_others<F: Future>(mut connection: Pin<&mut F>) -> F::Output {
-    let mut has_yielded = false;
-    poll_fn(|context| {
-        has_yielded = !has_yielded;
-        if has_yielded {
-            context.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        connection.as_mut().poll(context)
-    })
-    .await
 }
 
 fn builder() -> Builder<TokioExecutor> {
@@ -191,7 +175,8 @@ async fn answer_once(
 ) -> Result<Body> {
     let (method, is_json) = (Method::Unary(unary), call.format == Format::Json);
     let is_ordinary = matches!(method.class(), Class::Change | Class::Read);
-    let ticket = is_ordinary.then(|| call.quota.call()).transpose()?;
+    let ticket = is_ordinary.then(|| call.quota.call()).transpose();
+    let ticket = ticket.inspect_err(|_| call.member.admission.count_refusal(Overload::Count))?;
     let limit = if method.is_public() { MAX_PUBLIC_BYTES } else { MAX_BODY_BYTES };
     let (mut body, _reservation) = select! {
         biased;
@@ -201,7 +186,7 @@ async fn answer_once(
     if !is_json {
         body = grpc::message(&body)?;
     }
-    let mut admitted = Some(admitted).filter(|_| !unary.waits());
+    let mut admitted = (!unary.waits()).then_some(admitted);
     let response = call.unary(unary, body).await?;
     if let Some(admitted) = &mut admitted
         && response.len() <= Lane::EXEMPT_BYTES
@@ -223,15 +208,12 @@ fn answer_in_stream(
     body: Incoming,
     guard: impl Send + 'static,
 ) -> Result<Body> {
-    let (kind, watching) = match method {
-        Streaming::Watch | Streaming::Observe => {
-            let why = "this node's connections for watches are all in use: try another node";
-            (StreamKind::Watch, Some(call.peer.watch().ok_or_else(|| Error::exhausted(why))?))
-        }
-        Streaming::KeepAlive => (StreamKind::Lease, None),
-        Streaming::Health => (StreamKind::Health, None),
+    let kind = match method {
+        Streaming::Watch | Streaming::Observe => StreamKind::Watch,
+        Streaming::KeepAlive => StreamKind::Lease,
+        Streaming::Health => StreamKind::Health,
     };
-    let (guards, is_json) = ((guard, watching, call.open(kind)?), call.format == Format::Json);
+    let (guards, is_json) = ((guard, call.open(kind)?), call.format == Format::Json);
     let requests = if is_json { json::objects(body) } else { grpc::messages(body) };
     let responses = call.streaming(method, requests).inspect(move |_| {
         let _guards = &guards;

@@ -15,9 +15,9 @@ use crate::messages::{
     TxnResponse,
 };
 use crate::range::are_large;
-use crate::search::Searcher;
 use crate::share::Share;
 use crate::transaction::{Program, measure, respond};
+use crate::turns::Searcher;
 
 impl EtcdApi {
     pub async fn range(&self, request: RangeRequest, share: &Share) -> Result<RangeResponse> {

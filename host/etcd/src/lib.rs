@@ -36,6 +36,7 @@ mod connection;
 mod costs;
 mod election;
 mod error;
+mod fairness;
 mod feed;
 mod grpc;
 mod health;
@@ -56,6 +57,7 @@ mod share;
 mod simulation;
 mod stream;
 mod transaction;
+mod turns;
 mod watch;
 
 use std::io;

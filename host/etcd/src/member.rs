@@ -17,7 +17,7 @@ use crate::error::{self, Error, Result};
 use crate::feed::{Feeds, position};
 use crate::messages::ResponseHeader;
 use crate::quota::NodeStreams;
-use crate::search::Turns;
+use crate::turns::Turns;
 use crate::{COMMAND_BYTES, Options};
 
 /// The state that all connections share.

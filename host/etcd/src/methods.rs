@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_http::internal::{Grant, Lane, Peer};
+use coracle_http::internal::{Grant, Lane, Lasting, Peer};
 use coracle_server::internal::Class;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use prost::Message;
@@ -281,8 +281,19 @@ impl Call {
     }
 
     /// Counts a stream against the limits of its connection and of the node.
-    pub fn open(&self, kind: StreamKind) -> Result<[Ticket; 2]> {
-        Ok([self.quota.stream()?, self.member.streams.open(kind)?])
+    pub fn open(&self, kind: StreamKind) -> Result<([Ticket; 2], Option<Lasting>)> {
+        let keep = |class, what| {
+            let why =
+                || format!("this node's connections for {what} are all in use: try another node");
+            self.peer.keep(class).ok_or_else(|| Error::exhausted(&why()))
+        };
+        let lasting = match kind {
+            StreamKind::Watch => Some(keep(Class::Read, "watches")?),
+            StreamKind::Lease => Some(keep(Class::Reserved, "renewals and locks")?),
+            // Anybody may open one, so it must not use up what others need.
+            StreamKind::Health => None,
+        };
+        Ok(([self.quota.stream()?, self.member.streams.open(kind)?], lasting))
     }
 
     fn share(&self, lane: Lane) -> Share {

@@ -38,11 +38,13 @@ fn a_full_node_refuses_changes_before_their_bodies_and_keeps_its_reserves() {
         assert!(refusal.starts_with("HTTP/1.1 503") && refusal.contains("nothing happened"));
         assert_eq!(call(&mut link, "KV/Range", &range).await, Ok(()));
         assert!(node.ask("GET /v1/kv/key", 0).await.starts_with("HTTP/1.1 404"));
+        // Filling the node has ended with a refusal too.
+        assert!(node.ask("GET /metrics", 0).await.contains("\ncoracle_refused_requests_total 3\n"));
 
         let _reads = node.fill(Class::Read);
         assert_eq!(call(&mut link, "KV/Range", &range).await, Err(TOO_MANY.to_owned()));
         assert!(node.ask("GET /v1/kv/key", 0).await.starts_with("HTTP/1.1 503"));
-        assert_eq!(call(&mut link, "Lease/LeaseKeepAlive", &Lease { id: 7 }).await, Ok(()));
+        assert_eq!(call(&mut link, KEEP_ALIVE, &Lease { id: 7 }).await, Ok(()));
 
         let _reserved = node.fill(Class::Reserved);
         assert!(node.ask("GET /health", 0).await.starts_with("HTTP/1.1 200"));
@@ -88,6 +90,20 @@ fn the_watchers_of_both_ports_leave_a_quarter_of_the_connections() {
         assert!(node.ask("GET /v1/watch", 0).await.contains("for watches are all in use"));
         let range = RangeRequest { key: "key".into(), ..RangeRequest::default() };
         assert_eq!(call(&mut link, "KV/Range", &range).await, Ok(()));
+    });
+}
+
+#[test]
+fn streams_of_renewals_leave_an_eighth_of_the_connections() {
+    with_node(8, async |node| {
+        let mut streams = Vec::new();
+        for _ in 0..8 {
+            let (response, body) = open(&mut connect(node.etcd.address(), 0).await, KEEP_ALIVE);
+            streams.push((response.await.unwrap(), body));
+        }
+        let refusals = streams.iter().filter_map(|(response, _)| status(response).err());
+        let why = "this node's connections for renewals and locks are all in use";
+        assert_eq!(Vec::from_iter(refusals.map(|it| it.contains(why))), [true]);
     });
 }
 
@@ -191,4 +207,5 @@ fn status(response: &Response<RecvStream>) -> Result<(), String> {
     status.map_or(Ok(()), |status| Err(status.message().to_owned()))
 }
 
+const KEEP_ALIVE: &str = "Lease/LeaseKeepAlive";
 const TOO_MANY: &str = "etcdserver: too many requests";

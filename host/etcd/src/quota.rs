@@ -36,7 +36,7 @@ impl Quota {
         Self { streams, watches, calls, anonymous }
     }
 
-    /// Admits an ordinary call, so that one connection cannot take all that the node admits.
+    /// Admits an ordinary call, so that one connection cannot take all the places of the node.
     pub fn call(&self) -> Result<Ticket> {
         Arc::clone(&self.calls).try_acquire_owned().map_err(|_| error::TOO_MANY_REQUESTS)
     }

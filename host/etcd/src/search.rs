@@ -4,33 +4,13 @@ use std::sync::Arc;
 
 use coracle_server::internal::HandleInternals;
 use coracle_store::internal::mvcc::{Archive, Keyspace as _};
-use tokio::sync::Semaphore;
 use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::error::{self, Result};
 use crate::feed::position;
 use crate::member::EtcdApi;
 use crate::messages::ResponseHeader;
-
-/// Limits the long work that runs at a time.
-pub struct Turns {
-    scans: Arc<Semaphore>,
-    /// By [`Searcher`], so that watches that catch up hold up no range.
-    searches: [Arc<Semaphore>; 2],
-}
-
-#[derive(Clone, Copy)]
-pub enum Searcher {
-    Range,
-    Watch,
-}
-
-impl Turns {
-    pub fn new() -> Self {
-        let turns = |count| Arc::new(Semaphore::new(count));
-        Self { scans: turns(2), searches: [turns(1), turns(1)] }
-    }
-}
+use crate::turns::Searcher;
 
 impl EtcdApi {
     /// Computes an answer. If that `is_long`, it waits for its turn on another thread.

@@ -19,8 +19,8 @@ use crate::member::EtcdApi;
 use crate::messages::{Event, KeyValue, WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::quota::{MAX_WATCHES, Quota, Ticket};
 use crate::range::{key_range, positive};
-use crate::search::Searcher;
 use crate::share::{Share, Size};
+use crate::turns::Searcher;
 
 type Requests = BoxStream<'static, Result<WatchRequest>>;
 

@@ -20,7 +20,7 @@ mod x509;
 pub use access::{Grant, monitor_token, operator_token, token};
 pub use bodies::Lane;
 pub use certificate::{read_chain, read_key};
-pub use protocol::{Busy, Peer, Protocol, Watching};
+pub use protocol::{Busy, Lasting, Peer, Protocol};
 pub use settings::{Certificate, Lack, Settings, Tokens};
 pub use slots::Connections;
 pub use write_timeout::Stream;

@@ -3,7 +3,7 @@
 pub use crate::batcher::Batcher;
 pub use crate::budget::Reservation;
 pub use crate::gateway::{
-    Busy, Connections, Ending, Grant, Lack, Lane, Peer, Protocol, Stream, Watching, monitor_token,
+    Busy, Connections, Ending, Grant, Lack, Lane, Lasting, Peer, Protocol, Stream, monitor_token,
     operator_token, read_chain, read_key, token,
 };
 pub use crate::scene::{Actor, Fate, Scene};

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Request, Response, header};
-use coracle_server::internal::Admission;
+use coracle_server::internal::{Admission, Class};
 use hyper::body::{Frame, Incoming, SizeHint};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
@@ -95,7 +95,7 @@ impl Frontend {
     ) -> Result<Response<Body>, Problem> {
         let mut admitted = self.admission.admit(class_of(&parts.method, parts.uri.path()))?;
         if is_watch(parts.uri.path()) {
-            *watching = Some(self.connections.watch().ok_or_else(too_many_watchers)?);
+            *watching = Some(self.connections.keep(Class::Read).ok_or_else(too_many_watchers)?);
         }
         if let Some(expiry) = self.certificate.as_ref().and_then(Encryption::expiry) {
             parts.extensions.insert(expiry);

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use axum::body::Bytes;
 use axum::http::{Request, StatusCode};
-use coracle_server::internal::{Admission, Admitted};
+use coracle_server::internal::{Admission, Admitted, Class};
 use hyper::body::Incoming;
 use tokio::select;
 use tokio::sync::OwnedSemaphorePermit;
@@ -43,23 +43,23 @@ pub struct Peer {
     slot: Arc<Slot>,
     requests: AtomicUsize,
     is_certified: bool,
-    watching: Mutex<Weak<OwnedSemaphorePermit>>,
+    lasting: Mutex<Weak<OwnedSemaphorePermit>>,
     pub(super) parts: Parts,
 }
 
 /// Protects a connection from being evicted as idle.
 pub struct Busy(Arc<Peer>);
 
-/// Counts a connection as one with watches.
-pub struct Watching {
+/// Counts a connection as one with a call that never ends by itself.
+pub struct Lasting {
     _permit: Arc<OwnedSemaphorePermit>,
 }
 
 impl Peer {
     pub(super) fn new(frontend: Arc<Frontend>, slot: Arc<Slot>, is_certified: bool) -> Arc<Self> {
         let parts = frontend.bodies.parts();
-        let (requests, watching) = Default::default();
-        Arc::new(Self { frontend, slot, requests, is_certified, watching, parts })
+        let (requests, lasting) = Default::default();
+        Arc::new(Self { frontend, slot, requests, is_certified, lasting, parts })
     }
 
     /// Waits until the client stalls on memory that another needs. HTTP/2's flow control lets it do
@@ -121,14 +121,14 @@ impl Peer {
         Busy(Arc::clone(self))
     }
 
-    /// Allows a stream of watches, unless that leaves too few connections to other requests.
+    /// Allows a lasting call, unless that leaves too few connections to other requests.
     #[must_use]
-    pub fn watch(&self) -> Option<Watching> {
-        let mut shared = self.watching.lock().unwrap_or_else(PoisonError::into_inner);
+    pub fn keep(&self, class: Class) -> Option<Lasting> {
+        let mut shared = self.lasting.lock().unwrap_or_else(PoisonError::into_inner);
         let permit =
-            shared.upgrade().or_else(|| self.frontend.connections.watch().map(Arc::new))?;
+            shared.upgrade().or_else(|| self.frontend.connections.keep(class).map(Arc::new))?;
         *shared = Arc::downgrade(&permit);
-        Some(Watching { _permit: permit })
+        Some(Lasting { _permit: permit })
     }
 
     /// Keeps `admitted` until a response has been sent. The client must read it if others wait.

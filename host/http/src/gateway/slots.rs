@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use coracle_server::internal::Class;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 /// A number of connections, which several gateways can share.
@@ -12,8 +13,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 pub struct Connections {
     limit: usize,
     taken: Mutex<Occupied>,
-    /// Watches never end by themselves, so they leave a quarter to other requests.
-    watching: Arc<Semaphore>,
+    /// For connections with calls that never end by themselves. They leave an eighth to others.
+    lasting: Arc<Semaphore>,
 }
 
 /// One gateway's use of its [`Connections`].
@@ -58,13 +59,16 @@ impl Connections {
     /// Allows this many connections.
     #[must_use]
     pub fn new(limit: usize) -> Arc<Self> {
-        let watching = Semaphore::new((limit - limit / 4).min(Semaphore::MAX_PERMITS));
-        Arc::new(Self { limit, taken: Mutex::default(), watching: Arc::new(watching) })
+        let lasting = Semaphore::new((limit - limit / 8).min(Semaphore::MAX_PERMITS));
+        Arc::new(Self { limit, taken: Mutex::default(), lasting: Arc::new(lasting) })
     }
 
-    /// Counts a connection as one with watches, unless too many are.
-    pub(super) fn watch(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.watching).try_acquire_owned().ok()
+    /// Counts a connection as one with a lasting call, unless too many are. Watches leave a
+    /// further eighth to renewals and locks.
+    pub(super) fn keep(&self, class: Class) -> Option<OwnedSemaphorePermit> {
+        let reserve = if class == Class::Reserved { 0 } else { self.limit / 4 - self.limit / 8 };
+        let has_room = self.lasting.available_permits() > reserve.min(Semaphore::MAX_PERMITS / 2);
+        Arc::clone(&self.lasting).try_acquire_owned().ok().filter(|_| has_room)
     }
 }
 

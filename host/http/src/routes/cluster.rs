@@ -18,6 +18,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use coracle::{Condition, NodeId, RoleName, Status};
+use coracle_server::internal::HandleInternals as _;
 use coracle_server::{Listing, Report, Versions};
 use coracle_service::Overview;
 use serde::Serialize;
@@ -132,8 +133,9 @@ async fn metrics(
     // The status also covers the clients of the node's other listeners.
     let reported = report.as_ref().and_then(|it| it.status.stale.certificate_expires);
     let expiry = expiry.map(|expiry| expiry.0).into_iter().chain(reported.map(Expiry)).min();
+    let refused = clients.backend().member().map(|member| member.admission().refusals());
     let mut page =
-        metrics::page(report.as_deref(), traffic, contents.as_deref(), &versions, expiry);
+        metrics::page(report.as_deref(), traffic, refused, contents.as_deref(), &versions, expiry);
     if contents.is_some_and(|contents| contents.has_services)
         && let Ok(overview) = queries.health.get(clients).await
     {

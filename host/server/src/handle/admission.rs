@@ -6,6 +6,7 @@
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use crate::limits::SHORT_BYTES;
 
@@ -17,6 +18,8 @@ pub struct Admission {
     /// The member's last [`Headroom`].
     is_queue_full: AtomicBool,
     timely_bytes: AtomicUsize,
+    /// How many requests were refused, and when that was last logged.
+    refusals: Mutex<(u64, Option<Instant>)>,
 }
 
 /// What more a member's cluster can commit before clients give up.
@@ -83,8 +86,8 @@ struct Used {
 
 impl Default for Admission {
     fn default() -> Self {
-        let (used, is_queue_full) = Default::default();
-        Self { used, is_queue_full, timely_bytes: AtomicUsize::new(usize::MAX) }
+        let (used, is_queue_full, refusals) = Default::default();
+        Self { used, is_queue_full, timely_bytes: AtomicUsize::new(usize::MAX), refusals }
     }
 }
 
@@ -94,6 +97,10 @@ impl Admission {
     /// # Errors
     /// If the node is overloaded for requests of this class.
     pub fn admit(self: &Arc<Self>, class: Class) -> Result<Admitted, Overload> {
+        self.try_admit(class).inspect_err(|why| self.count_refusal(*why))
+    }
+
+    fn try_admit(self: &Arc<Self>, class: Class) -> Result<Admitted, Overload> {
         let pool = if class == Class::Probe { Pool::Probes } else { Pool::Requests };
         let mut used = self.lock();
         let is_late = self.is_queue_full.load(Ordering::Relaxed)
@@ -110,6 +117,21 @@ impl Admission {
     #[must_use]
     pub fn is_full(&self) -> bool {
         Class::Change.check(self.lock()[Pool::Requests as usize].plus(REQUEST)).is_err()
+    }
+
+    /// How many requests were refused so far.
+    pub fn refusals(&self) -> u64 {
+        self.refusals.lock().unwrap_or_else(PoisonError::into_inner).0
+    }
+
+    /// Counts a refusal, and logs one a minute.
+    pub fn count_refusal(&self, why: Overload) {
+        let (count, logged_at) = &mut *self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        *count += 1;
+        if logged_at.is_none_or(|at| at.elapsed() >= Duration::from_mins(1)) {
+            *logged_at = Some(Instant::now());
+            log::warn!("{why}; requests refused so far: {count}");
+        }
     }
 
     /// Counts a command of an admitted request.
@@ -143,15 +165,23 @@ impl Admitted {
     /// Counts a body of which `length` bytes have arrived, and which takes this much `memory`.
     ///
     /// # Errors
-    /// As for [`hold`](Self::hold), or if it is a long change that would wait too long. Short
-    /// commands pass long ones, so [`admit`](Admission::admit) has not counted those.
+    /// As for [`hold`](Self::hold), or if its command would not fit or would wait too long.
     pub fn hold_body(&mut self, length: usize, memory: usize) -> Result<(), Overload> {
-        let is_new = self.bytes < REQUEST.bytes.saturating_add(memory);
-        if is_new && self.class == Class::Change && length > SHORT_BYTES {
-            let ahead = commands(&self.admission.lock());
-            (!self.admission.is_late(ahead)).ok_or(Overload::Wait)?;
+        let held = self.check_command(length, memory).and_then(|()| self.hold(memory));
+        held.inspect_err(|why| self.admission.count_refusal(*why))
+    }
+
+    /// Commands outlive cancelled requests, so more may have piled up while the body was arriving.
+    fn check_command(&self, length: usize, memory: usize) -> Result<(), Overload> {
+        if self.class == Class::Probe {
+            return Ok(());
         }
-        self.hold(memory)
+        let ahead = commands(&self.admission.lock());
+        self.class.check(ahead.plus(Used { count: 1, bytes: length }))?;
+        // Short commands pass long ones, so `admit` has not counted those.
+        let is_new = self.bytes < REQUEST.bytes.saturating_add(memory);
+        let waits = is_new && self.class == Class::Change && length > SHORT_BYTES;
+        (!waits || !self.admission.is_late(ahead)).ok_or(Overload::Wait)
     }
 
     /// Counts the memory of the request's body or response, instead of any less that it has counted.
@@ -254,6 +284,18 @@ mod tests {
         assert!(admission.admit(Class::Read).is_ok() && admission.admit(Class::Reserved).is_ok());
         drop(commands);
         assert!(cancel().is_some());
+    }
+
+    #[test]
+    fn long_bodies_that_were_admitted_together_leave_the_reserves_free() {
+        let admission = Arc::<Admission>::default();
+        let requests = Vec::from_iter((0..1000).map(|_| admission.admit(Class::Change).unwrap()));
+        let submit = |mut request: Admitted| {
+            request.hold_body(1 << 20, 80 << 10).ok().map(|()| admission.count_command(1 << 20))
+        };
+        let commands = Vec::from_iter(requests.into_iter().filter_map(submit));
+        assert_eq!((commands.len(), admission.refusals()), (96, 904));
+        assert!(admission.admit(Class::Read).is_ok() && admission.admit(Class::Reserved).is_ok());
     }
 
     #[test]

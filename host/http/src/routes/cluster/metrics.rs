@@ -16,6 +16,7 @@ use crate::expiry::Expiry;
 pub fn page(
     report: Option<&Report>,
     traffic: Option<Counted>,
+    refused: Option<u64>,
     contents: Option<&Contents>,
     versions: &Versions,
     expiry: Option<Expiry>,
@@ -41,6 +42,10 @@ pub fn page(
     }
     if let Some(counted) = traffic {
         write_traffic(&mut page, &counted);
+    }
+    if let Some(refused) = refused {
+        let help = "Requests that were refused because the node was overloaded.";
+        page.counter("coracle_refused_requests_total", help, refused);
     }
     if let Some(contents) = contents {
         contents.write(&mut page);
