@@ -49,10 +49,11 @@ impl Protocol for EtcdApi {
     ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         Box::pin(async move {
             let (client, quota) = (Arc::clone(&peer), Quota::new());
-            let service = service_fn(move |request| {
+            let (builder, turn) = (builder(), Turn::default());
+            let service = service_fn(|request| {
+                turn.count_call();
                 answer(Arc::clone(&self), Arc::clone(&client), quota.clone(), request)
             });
-            let (builder, turn) = (builder(), Turn::default());
             let stream = TokioIo::new(turn.ration(Repaired::new(stream)));
             let mut connection = pin!(builder.serve_connection(stream, service));
             let result = select! {
@@ -156,7 +157,17 @@ async fn route(mut call: Call, request: Request<Incoming>) -> Result<Body> {
     if call.needs_leader && *call.member.is_leaderless.borrow() {
         return Err(error::NO_LEADER);
     }
-    let admitted = call.member.admission.admit(method.class())?;
+    // Libraries build locks from a lease, a transaction and a deletion.
+    let lock_step = match method {
+        Method::Unary(Unary::Grant) | Method::Streaming(Streaming::KeepAlive) => {
+            call.quota.note_lease();
+            None
+        }
+        Method::Unary(Unary::Txn | Unary::DeleteRange) => call.quota.lock_step(),
+        _ => None,
+    };
+    let class = if lock_step.is_some() { Class::Read } else { method.class() };
+    let admitted = call.member.admission.admit(class)?;
     match method {
         Method::Unary(unary) => answer_once(&call, unary, request.into_body(), admitted).await,
         // The stream owns a guard, so that its connection is never idle, unless anybody may open it.
@@ -192,7 +203,8 @@ async fn answer_once(
         && response.len() <= Lane::EXEMPT_BYTES
     {
         // The response to a change must not be dropped. A long one has its own budget.
-        admitted.hold(response.len()).or_else(|it| (!unary.is_read()).ok_or(it))?;
+        let held = admitted.hold(response.len()).or_else(|it| (!unary.is_read()).ok_or(it));
+        held.inspect_err(|why| call.member.admission.count_refusal(*why))?;
     }
     let response = call.peer.attach(response, (admitted, ticket));
     if is_json {

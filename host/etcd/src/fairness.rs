@@ -12,9 +12,15 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The bytes that a connection has read in its current poll.
+/// What a connection does in one poll.
 #[derive(Clone, Default)]
-pub struct Turn(Arc<AtomicUsize>);
+pub struct Turn(Arc<Counts>);
+
+#[derive(Default)]
+struct Counts {
+    bytes_left: AtomicUsize,
+    calls: AtomicUsize,
+}
 
 /// A stream that yields once its connection has read enough for one turn.
 pub struct Rationed<S> {
@@ -27,18 +33,29 @@ impl Turn {
         Rationed { stream, turn: self.clone() }
     }
 
+    pub fn count_call(&self) {
+        self.0.calls.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Lets the tasks that are ready run before each poll. Otherwise the runtime polls a connection
     /// right after each response, and each takes a system call and a packet of its own.
     pub async fn run<F: Future>(&self, mut connection: Pin<&mut F>) -> F::Output {
-        let mut has_yielded = false;
+        let (mut has_yielded, mut bytes) = (false, MIN_BYTES);
         poll_fn(|context| {
             has_yielded = !has_yielded;
             if has_yielded {
                 context.waker().wake_by_ref();
                 return Poll::Pending;
             }
-            self.0.store(0, Ordering::Relaxed);
-            connection.as_mut().poll(context)
+            self.0.bytes_left.store(bytes, Ordering::Relaxed);
+            let poll = connection.as_mut().poll(context);
+            // Calls cannot be counted before they are read, and one may take only twenty bytes.
+            if self.0.calls.swap(0, Ordering::Relaxed) > CALLS {
+                bytes = (bytes / 2).max(MIN_BYTES);
+            } else if self.0.bytes_left.load(Ordering::Relaxed) == 0 {
+                bytes = (bytes * 2).min(MAX_BYTES);
+            }
+            poll
         })
         .await
     }
@@ -50,13 +67,16 @@ impl<S: AsyncRead + Unpin> AsyncRead for Rationed<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.turn.0.load(Ordering::Relaxed) >= TURN_BYTES {
+        let left = self.turn.0.bytes_left.load(Ordering::Relaxed);
+        if left == 0 {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
-        let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
-        self.turn.0.fetch_add(buffer.filled().len() - before, Ordering::Relaxed);
+        let mut part = ReadBuf::new(buffer.initialize_unfilled_to(left.min(buffer.remaining())));
+        ready!(Pin::new(&mut self.stream).poll_read(context, &mut part))?;
+        let length = part.filled().len();
+        buffer.advance(length);
+        self.turn.0.bytes_left.store(left - length, Ordering::Relaxed);
         Poll::Ready(Ok(()))
     }
 }
@@ -91,7 +111,10 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Rationed<S> {
     }
 }
 
-const TURN_BYTES: usize = 32 << 10;
+/// About how many calls a turn starts.
+const CALLS: usize = 64;
+const MIN_BYTES: usize = 1 << 10;
+const MAX_BYTES: usize = 64 << 10;
 
 #[cfg(test)]
 mod tests {
@@ -104,19 +127,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_with_much_input_reads_one_share_in_each_turn() {
-        let (turn, input, read) = (Turn::default(), vec![0; 3 * TURN_BYTES], Cell::new(0));
-        let connection = pin!(async {
-            let mut stream = turn.ration(&input[..]);
-            while let Ok(length @ 1..) = stream.read(&mut [0; 1024]).await {
-                read.update(|it| it + length);
+    fn a_turn_grows_until_it_has_enough_calls_or_bytes() {
+        for (call_bytes, most) in [(32, 2 * CALLS), (16 << 10, MAX_BYTES / (16 << 10))] {
+            let (turn, input, calls) = (Turn::default(), vec![0; 1 << 20], Cell::new(0));
+            let connection = pin!(async {
+                let (mut stream, mut call) = (turn.ration(&input[..]), vec![0; call_bytes]);
+                while stream.read_exact(&mut call).await.is_ok() {
+                    turn.count_call();
+                    calls.update(|it| it + 1);
+                }
+            });
+            let (mut task, mut turns) = (pin!(turn.run(connection)), Vec::new());
+            while task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+                turns.push(calls.take());
             }
-        });
-        let mut task = pin!(turn.run(connection));
-        for turns in [0, 1, 1, 2, 2, 3, 3] {
-            assert!(task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-            assert_eq!(read.get(), turns * TURN_BYTES);
+            assert_eq!(turns.iter().sum::<usize>() + calls.get(), input.len() / call_bytes);
+            assert_eq!(turns.iter().max(), Some(&most));
         }
-        assert!(task.poll(&mut Context::from_waker(Waker::noop())).is_ready());
     }
 }

@@ -20,7 +20,9 @@ use prost::Message;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::messages::{Lease, LeaseGrantRequest, PutRequest, RangeRequest, WatchRequest};
+use crate::messages::{
+    DeleteRangeRequest, Lease, LeaseGrantRequest, PutRequest, RangeRequest, WatchRequest,
+};
 use crate::{Options, grpc};
 
 #[test]
@@ -40,6 +42,13 @@ fn a_full_node_refuses_changes_before_their_bodies_and_keeps_its_reserves() {
         assert!(node.ask("GET /v1/kv/key", 0).await.starts_with("HTTP/1.1 404"));
         // Filling the node has ended with a refusal too.
         assert!(node.ask("GET /metrics", 0).await.contains("\ncoracle_refused_requests_total 3\n"));
+        let release = DeleteRangeRequest { key: "lock".into(), ..DeleteRangeRequest::default() };
+        assert_eq!(call(&mut link, "KV/DeleteRange", &release).await, Ok(()));
+        let mut leaseless = connect(node.etcd.address(), 1 << 20).await;
+        assert_eq!(
+            call(&mut leaseless, "KV/DeleteRange", &release).await,
+            Err(TOO_MANY.to_owned())
+        );
 
         let _reads = node.fill(Class::Read);
         assert_eq!(call(&mut link, "KV/Range", &range).await, Err(TOO_MANY.to_owned()));

@@ -1,6 +1,6 @@
 //! Limits on what a connection and a node keep open.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -13,6 +13,8 @@ pub struct Quota {
     watches: Arc<Semaphore>,
     calls: Arc<Semaphore>,
     anonymous: Arc<Semaphore>,
+    /// Exists once the connection has used a lease.
+    lock_steps: Arc<OnceLock<Arc<Semaphore>>>,
 }
 
 /// The open streams of a node. Each kind has its own limit, so that watches leave room for renewals.
@@ -33,12 +35,21 @@ impl Quota {
     pub fn new() -> Self {
         let counts = [MAX_STREAMS as usize, MAX_WATCHES / 2, MAX_CALLS, MAX_ANONYMOUS];
         let [streams, watches, calls, anonymous] = counts.map(|it| Arc::new(Semaphore::new(it)));
-        Self { streams, watches, calls, anonymous }
+        Self { streams, watches, calls, anonymous, lock_steps: Arc::default() }
     }
 
     /// Admits an ordinary call, so that one connection cannot take all the places of the node.
     pub fn call(&self) -> Result<Ticket> {
         Arc::clone(&self.calls).try_acquire_owned().map_err(|_| error::TOO_MANY_REQUESTS)
+    }
+
+    pub fn note_lease(&self) {
+        self.lock_steps.get_or_init(|| Arc::new(Semaphore::new(1)));
+    }
+
+    /// Lets the holder of a lease make one change at a time that a flood of others does not refuse.
+    pub fn lock_step(&self) -> Option<Ticket> {
+        Arc::clone(self.lock_steps.get()?).try_acquire_owned().ok()
     }
 
     /// Admits a call that can stay open for any time.

@@ -144,6 +144,8 @@ impl Bodies {
             // a mere Content-Length reserves nothing.
             if !is_short && reservation.bytes() == 0 {
                 reservation = self.reserve_request(expected, parts).await.ok_or_else(full)?;
+                // Commands may have piled up during the wait.
+                admitted.hold_body(length, WAITING_BODY_BYTES)?;
                 bytes.reserve_exact(expected - bytes.len());
             }
             if reservation.bytes() > 0 && length >= goal {

@@ -147,9 +147,10 @@ impl Admission {
         self.timely_bytes.store(headroom.bytes, Ordering::Relaxed);
     }
 
-    /// Whether a command behind these would be too late.
+    /// Whether a command behind these would be too late. One alone may be the first to fill the path,
+    /// so that the recent rate says nothing about it.
     fn is_late(&self, ahead: Used) -> bool {
-        ahead.bytes > self.timely_bytes.load(Ordering::Relaxed)
+        ahead.count > 1 && ahead.bytes > self.timely_bytes.load(Ordering::Relaxed)
     }
 
     fn lock(&self) -> MutexGuard<'_, [Used; 4]> {
@@ -305,8 +306,10 @@ mod tests {
         assert_eq!(admission.admit(Class::Change).err(), Some(Overload::Wait));
         assert!(admission.admit(Class::Read).is_ok() && admission.admit(Class::Reserved).is_ok());
         admission.set_headroom(Headroom { is_queue_full: false, bytes: 5000 });
-        let _long = admission.count_command(6000);
         let hold = |length| admission.admit(Class::Change)?.hold_body(length, length);
+        let _first = admission.count_command(6000);
+        assert_eq!(hold(2000), Ok(()));
+        let _second = admission.count_command(6000);
         assert_eq!([hold(100), hold(2000)], [Ok(()), Err(Overload::Wait)]);
     }
 }
