@@ -142,6 +142,8 @@ impl Gateway {
         info!("{name} at {scheme}://{address}/{credential}");
         let threads = Builder::new_multi_thread()
             .worker_threads(1)
+            // That queue gets the member's answers, and all that overflows in a flood of calls.
+            .global_queue_interval(1)
             .thread_name("http")
             .enable_io()
             .enable_time()
