@@ -75,6 +75,7 @@ const LONG: &[(&str, &str)] = &[
     ("tests/measure http --write", BY_HAND),
     ("tests/measure lagging --only 60MB,600MB,small,2GiB", BY_HAND),
     ("tests/measure loss --write", BY_HAND),
+    ("tests/measure lossy --earlier PROGRAM --write", BY_HAND),
     ("tests/measure profile-model", BY_HAND),
     ("tests/measure profiles --write", BY_HAND),
     ("tests/measure service MANAGER FAILOVERS", BY_HAND),
