@@ -26,6 +26,8 @@ pub struct Congestion {
     random_loss: u32,
     /// The rounds until the next probe.
     rest: u8,
+    /// Whether this is the first round of a rest, which still sees the losses of the probe.
+    is_draining: bool,
     /// The consecutive probes that have found the path full.
     failures: u8,
     /// When a datagram entered the empty network; `NEVER` once there is a reply.
@@ -74,6 +76,7 @@ impl Congestion {
         round: Round { number: 0, started_at: Ticks(0), departed: 0, delivered: 0, lowest: 0 },
         random_loss: 0,
         rest: 0,
+        is_draining: false,
         failures: 0,
         woke_at: Ticks::NEVER,
         shortest: Ticks::NEVER,
@@ -169,18 +172,21 @@ impl Congestion {
         let loss = if is_lossy { scale(WHOLE, lost.into(), departed.into()) } else { 0 };
         let limit = self.limit(bounds, now).max(window / 2);
         let usual = self.random_loss;
-        // A full path would lose half of a doubled window.
-        let is_random = usual > WHOLE / 64 && loss <= usual + (WHOLE - usual) / 3;
+        // A full path would lose half of a doubled window. Rare loss varies by less than that.
+        let margin = ((WHOLE - usual) / 3).min(usual + WHOLE / 16);
+        let is_random = usual > WHOLE / 64 && loss <= usual + margin;
         let wanted = if self.rest > 0 {
             // Loss at rest is random, or the path has narrowed. A probe tells which.
-            self.random_loss = usual.midpoint(loss);
+            if !core::mem::take(&mut self.is_draining) {
+                self.random_loss = usual.midpoint(loss);
+            }
             self.rest = if is_lossy { self.rest / 2 } else { self.rest - 1 };
             if self.rest > 0 { window } else { window.saturating_mul(2) }
         } else if !is_lossy || is_random && limit > window {
             self.failures = 0;
             window.saturating_mul(2)
         } else {
-            self.rest = SHORTEST_REST << self.failures;
+            (self.rest, self.is_draining) = (SHORTEST_REST << self.failures, true);
             self.failures = MAX_DOUBLINGS.min(self.failures + 1);
             let fits = delivered.min(window);
             fits - fits / 8
