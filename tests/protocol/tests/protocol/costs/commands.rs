@@ -21,7 +21,7 @@ fn members_that_keep_up() {
         ("one by one", load(200, 1, CALM), [4040, 156, 500]),
         ("one by one, with loss", load(200, 1, LOSSY), [4438, 189, 500]),
         ("together", load(2000, 40, CALM), [1140, 530, 250]),
-        ("together, with loss", load(2000, 40, LOSSY), [1986, 846, 250]),
+        ("together, with loss", load(2000, 40, LOSSY), [1970, 858, 250]),
         ("together, with much loss", load(500, 40, BAD), [832, 341, 300]),
         ("together, far away", load(2000, 40, FAR), [2530, 697, 12_874]),
         ("together, shuffled", load(2000, 40, SHUFFLED), [2758, 834, 1365]),

@@ -24,7 +24,7 @@ fn commands() {
 fn a_server_that_was_away_for_half_of_them() {
     let cases = [
         ("calm", load(1000, 10, CALM), [1417, 273, 1000]),
-        ("with loss", load(1000, 10, LOSSY), [1769, 380, 1250]),
+        ("with loss", load(1000, 10, LOSSY), [1779, 381, 1250]),
         ("far away", load(1000, 10, FAR), [5513, 1598, 25_874]),
         ("shuffled", load(1000, 10, SHUFFLED), [2667, 786, 3414]),
     ];
