@@ -83,22 +83,22 @@ fn resume(cluster: &Cluster, token: &str) -> Result<Applied, StoreError> {
 #[test]
 fn the_token_of_a_long_change_tells_whether_it_took_effect() {
     let cluster = Cluster::steady();
-    let losses: [(&str, Loss); 3] = [
-        ("the grant", |it| matches!(it, Message::Reply(_))),
-        (
-            "the parts",
-            |it| matches!(it, Message::Request(it) if it.padding.starts_with(&[0x40, 1])),
-        ),
-        ("the result", |it| {
+    let parts: Loss = |it| matches!(it, Message::Request(it) if it.padding.starts_with(&[0x40, 1]));
+    let losses: [(&str, usize, Loss); 4] = [
+        ("the grant", 10_000, |it| matches!(it, Message::Reply(_))),
+        // The last part is never sent, since it does not fit into the congestion window.
+        ("the first parts", 100_000, parts),
+        ("all parts", 1500, parts),
+        ("the result", 10_000, |it| {
             matches!(it, Message::Reply(Reply { answer: Answer::Applied { .. }, .. }))
         }),
     ];
-    let outcomes = losses.map(|(name, loss)| {
+    let outcomes = losses.map(|(name, length, loss)| {
         let mut client = patient(&cluster);
         client.change(&Change::new().set("first", pattern(5000))).unwrap();
         client.session().limit(Duration::from_secs(3));
         *cluster.loses.lock().unwrap() = Some(loss);
-        let lost = client.change(&Change::new().set(name, pattern(10_000))).unwrap_err();
+        let lost = client.change(&Change::new().set(name, pattern(length))).unwrap_err();
         *cluster.loses.lock().unwrap() = None;
         let resumed = client.token().map(|token| resume(&cluster, &token));
         assert_eq!(lost.is_unknown(), resumed.is_some(), "{name}: {lost}");
@@ -106,7 +106,7 @@ fn the_token_of_a_long_change_tells_whether_it_took_effect() {
         (resumed.map(|it| it.map(|it| Some(it.version()) == found)), found.is_some())
     });
     let missing = Some(Err(StoreError::Refused(Refusal::MissingPieces)));
-    assert_eq!(outcomes, [(None, false), (missing, false), (Some(Ok(true)), true)]);
+    assert_eq!(outcomes, [(None, false), (None, false), (missing, false), (Some(Ok(true)), true)]);
 }
 
 #[test]
