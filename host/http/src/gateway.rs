@@ -142,7 +142,7 @@ impl Gateway {
         info!("{name} at {scheme}://{address}/{credential}");
         let threads = Builder::new_multi_thread()
             .worker_threads(1)
-            // That queue gets the member's answers, and all that overflows in a flood of calls.
+            // The member's answers arrive in the global queue, which a flood of calls would starve.
             .global_queue_interval(1)
             .thread_name("http")
             .enable_io()

@@ -137,7 +137,7 @@ impl Bodies {
             if length > limit {
                 return Err(too_long());
             }
-            // A short body is copied into its command. A long one has the budget for that.
+            // A short body counts twice, for its copy in the command. Long ones have a budget.
             let is_short = self.requests.is_exempt(length);
             admitted.hold_body(length, if is_short { 2 * length } else { WAITING_BODY_BYTES })?;
             // All at once, because half-read bodies could block each other. And only now, so that
