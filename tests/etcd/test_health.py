@@ -1,4 +1,4 @@
-"""Probes, progress notifications, and a store that fills up."""
+"""Probes, the status, progress notifications, and a store that fills up."""
 
 import json
 import urllib.error
@@ -19,9 +19,20 @@ def get(server, path):
         return error.code, error.read().decode()
 
 
+def test_a_node_reports_the_versions_and_the_status_of_etcd_3_6(cluster):
+    one, _ = cluster.form("--store-bytes", "100000")
+    assert json.loads(get(one, "/version")[1]) == {"etcdserver": "3.6.15", "etcdcluster": "3.6.0", "storage": "3.6.0"}
+    expected = {"version": "3.6.15", "storageVersion": "3.6.0", "dbSizeQuota": "100000", "downgradeInfo": {}}
+    status = one.call("maintenance/status")
+    assert {name: status.get(name) for name in expected} == expected
+    with grpc.insecure_channel(f"{one.host}:{one.port}") as channel:
+        encoded = channel.unary_unary("/etcdserverpb.Maintenance/Status")(b"")
+    # Fields 11 to 13, which the tests' client libraries do not know.
+    assert encoded.endswith(b"\x5a\x053.6.0" + b"\x60\xa0\x8d\x06" + b"\x6a\x00")
+
+
 def test_a_node_without_a_majority_is_alive_but_not_ready(cluster):
     one, two = cluster.form()
-    assert json.loads(get(one, "/version")[1]) == {"etcdserver": "3.5.24", "etcdcluster": "3.5.0"}
     assert get(one, "/readyz") == get(one, "/readyz/linearizable_read") == (200, "ok\n")
     assert get(one, "/livez?verbose") == (200, "[+]serializable_read ok\nok\n")
     with grpc.insecure_channel(f"{one.host}:{one.port}") as channel:

@@ -20,10 +20,11 @@ use crate::messages::{
     ClusterMember, Empty, HeaderResponse, MemberListRequest, MemberListResponse, StatusResponse,
 };
 
-/// The version of etcd that is reported. Clients parse it, so it has digits only.
-pub const VERSION: &str = "3.5.24";
-/// The version of its cluster, which never has a patch number.
-pub const CLUSTER_VERSION: &str = "3.5.0";
+/// The version of etcd that is reported. Clients parse it, so it has digits only. etcd's Go client
+/// can be set to reject a server that is more than one minor version behind it.
+pub const VERSION: &str = "3.6.15";
+/// The version of its cluster and of its storage, which never has a patch number.
+pub const CLUSTER_VERSION: &str = "3.6.0";
 
 impl EtcdApi {
     /// Works without a majority too, since Patroni replaces its own list with this one.
@@ -152,6 +153,9 @@ fn status(node: &HostNode<Store>) -> StatusResponse {
         errors: errors.into_iter().flatten().collect(),
         db_size_in_use: bytes,
         is_learner: own.is_some_and(|it| matches!(it.part, Part::Learner | Part::Recruit)),
+        storage_version: CLUSTER_VERSION.to_owned(),
+        db_size_quota: node.machine().capacity().bytes,
+        downgrade_info: Some(Empty {}),
     }
 }
 

@@ -133,8 +133,9 @@ async fn route(mut call: Call, request: Request<Incoming>) -> Result<Body> {
     }
     match path {
         "/version" => {
-            let versions =
-                format!(r#"{{"etcdserver":"{VERSION}","etcdcluster":"{CLUSTER_VERSION}"}}"#);
+            let versions = format!(
+                r#"{{"etcdserver":"{VERSION}","etcdcluster":"{CLUSTER_VERSION}","storage":"{CLUSTER_VERSION}"}}"#
+            );
             return Ok(whole(versions.into()));
         }
         "/health" => {

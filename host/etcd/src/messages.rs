@@ -255,6 +255,10 @@ messages! {
         errors: Vec<String> = (string, repeated),
         db_size_in_use: u64 = (uint64),
         is_learner: bool = (bool),
+        storage_version: String = (string),
+        db_size_quota: u64 = (uint64),
+        // Its fields describe a downgrade in progress, and there never is one.
+        downgrade_info: Option<Empty> = (message, optional),
     }
 
     AlarmRequest {
