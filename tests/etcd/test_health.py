@@ -31,6 +31,13 @@ def test_a_node_reports_the_versions_and_the_status_of_etcd_3_6(cluster):
     assert encoded.endswith(b"\x5a\x053.6.0" + b"\x60\xa0\x8d\x06" + b"\x6a\x00")
 
 
+def test_an_empty_store_has_a_size_that_etcdctl_can_divide_by(cluster):
+    cluster.start(1)
+    status = until(lambda: cluster.servers[0].call("maintenance/status"))
+    assert "leader" not in status
+    assert int(status["dbSize"]) == int(status["dbSizeInUse"]) > 0
+
+
 def test_a_node_without_a_majority_is_alive_but_not_ready(cluster):
     one, two = cluster.form()
     assert get(one, "/readyz") == get(one, "/readyz/linearizable_read") == (200, "ok\n")

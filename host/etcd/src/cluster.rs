@@ -135,7 +135,9 @@ fn leads_to(url: &str, there: Option<IpAddr>, here: Option<IpAddr>) -> bool {
 }
 
 fn status(node: &HostNode<Store>) -> StatusResponse {
-    let (raft, bytes) = (node.raft(), node.machine().used_bytes());
+    let raft = node.raft();
+    // etcd's file is never empty, so etcdctl divides by its size.
+    let bytes = node.machine().used_bytes().max(1);
     let own = raft.configuration().members.iter().find(|it| it.member == raft.member());
     let percent = percent_full(node.machine());
     let errors = [
