@@ -38,6 +38,17 @@ def test_an_empty_store_has_a_size_that_etcdctl_can_divide_by(cluster):
     assert int(status["dbSize"]) == int(status["dbSizeInUse"]) > 0
 
 
+@pytest.mark.parametrize(
+    ("method", "way"), [("KV/RangeStream", "with Range"), ("Maintenance/Downgrade", "coracle serves no method")]
+)
+def test_a_method_that_only_etcd_has_is_unimplemented(servers, method, way):
+    with grpc.insecure_channel(f"{servers[0].host}:{servers[0].port}") as channel:
+        with pytest.raises(grpc.RpcError, match=way) as refusal:
+            next(channel.unary_stream(f"/etcdserverpb.{method}")(b"", timeout=PATIENCE))
+        # Kubernetes falls back to Range on this code.
+        assert refusal.value.code() == grpc.StatusCode.UNIMPLEMENTED
+
+
 def test_a_node_without_a_majority_is_alive_but_not_ready(cluster):
     one, two = cluster.form()
     assert get(one, "/readyz") == get(one, "/readyz/linearizable_read") == (200, "ok\n")
@@ -48,8 +59,6 @@ def test_a_node_without_a_majority_is_alive_but_not_ready(cluster):
         assert check(b"") == next(states) == SERVING
         with pytest.raises(grpc.RpcError, match="NOT_FOUND"):
             check(b"\x0a\x05other")
-        with pytest.raises(grpc.RpcError, match="UNIMPLEMENTED"):
-            channel.unary_unary("/etcdserverpb.Maintenance/Downgrade")(b"")
         with cluster.killed(two.node), cluster.killed(WITNESS):
             assert next(states) == check(b"") == NOT_SERVING
             status, text = get(one, "/readyz")

@@ -386,7 +386,7 @@ impl<T: Message + Json> Encode for T {
 
 /// Names coracle's way for a method that it lacks.
 fn unsupported(path: &str) -> Error {
-    const WAYS: [(&str, &str); 6] = [
+    const WAYS: [(&str, &str); 7] = [
         (
             "auth/",
             "there are no users or roles: use a token of the HTTP API as any user's password",
@@ -395,11 +395,12 @@ fn unsupported(path: &str) -> Error {
         ("snapshot", "take backups with `coracle backup`"),
         ("hash", "members compare their states themselves: see `coracle status`"),
         ("leader", "move the leadership with `coracle transfer`"),
+        ("rangestream", "read the keys with Range, in pages if they are many"),
         ("/v2", "only etcd's v3 API is served: configure the client for it (`etcd3` in Patroni)"),
     ];
     let lower = path.to_ascii_lowercase();
     let way = WAYS.iter().rev().find(|(word, _)| lower.contains(word));
-    let way = way.map_or("etcd's v3 API has no such method here", |(_, way)| way);
+    let way = way.map_or("coracle serves no method at this path", |(_, way)| way);
     Error::unsupported(&format!("{} is not supported: {way}", path.escape_debug()))
 }
 
