@@ -44,25 +44,7 @@ fn miss_entries(cluster: &Relayed, leader: usize, behind: usize) {
 #[test]
 #[ignore = "needs root, ip and nft: run tests/run namespaces"]
 fn in_a_namespace_behind_a_narrow_path_large_commands_arrive() {
-    let [near, router, far] = ["near", "router", "far"].map(Namespace::new);
-    for (place, namespace, mtu) in [(1, &near, "1500"), (2, &far, "800")] {
-        let link = format!("link{place}");
-        let peer = ["peer", "name", &link, "netns", router.name()];
-        namespace.inside("ip", &[&["link", "add", "eth0", "type", "veth"], &peer[..]].concat());
-        router.inside("ip", &["link", "set", &link, "mtu", mtu, "up"]);
-        router.inside("ip", &["address", "add", &format!("10.30.{place}.1/24"), "dev", &link]);
-        namespace.inside("ip", &["link", "set", "eth0", "mtu", mtu, "up"]);
-        let own = format!("10.30.{place}.2/24");
-        namespace.inside("ip", &["address", "add", &own, "dev", "eth0"]);
-        let way = format!("10.30.{place}.1");
-        namespace.inside("ip", &["route", "add", "default", "via", &way]);
-    }
-    router.inside("sysctl", &["-w", "net.ipv4.ip_forward=1"]);
-    router.inside("nft", &["add table ip silent"]);
-    let hook = "{ type filter hook output priority 0; }";
-    router.inside("nft", &[&format!("add chain ip silent output {hook}")]);
-    router.inside("nft", &["add rule ip silent output ip protocol icmp drop"]);
-
+    let [near, _router, far] = narrow_path("commands");
     let at = ["10.30.1.2:7001", "10.30.2.2:7002", "10.30.2.2:7003"];
     let nodes = [0, 1, 2].map(|place| {
         let id = |place: usize| (place + 1).to_string();
@@ -88,4 +70,45 @@ fn in_a_namespace_behind_a_narrow_path_large_commands_arrive() {
     }
     assert_eq!(client(&["get", "three"]), format!("three = {value}\n"));
     drop(nodes);
+}
+
+#[test]
+#[ignore = "needs root, ip and nft: run tests/run namespaces"]
+fn in_a_namespace_a_socket_of_both_families_sends_large_replies_over_a_narrow_path_of_ipv4() {
+    let [near, _router, far] = narrow_path("replies");
+    let program = env!("CARGO_BIN_EXE_coracle");
+    let start = ["netns", "exec", near.name(), program, "node", "--no-console", "--id=1"];
+    let words = start.into_iter().chain(["--listen=[::]:7001"]).map(str::to_owned);
+    let _node = Process::start_program("ip", &Vec::from_iter(words));
+    let client = |words: &[&str]| {
+        let start = ["netns", "exec", far.name(), program, "client", "--timeout", "10s"];
+        run("ip", &[&start[..], &["--servers", "10.30.1.2:7001"], words].concat())
+    };
+    let value = "v".repeat(1000);
+    client(&["set", "key", &value]);
+    assert_eq!(client(&["get", "key"]), format!("key = {value}\n"));
+}
+
+/// The host 10.30.1.2, a router that sends no ICMP, and 10.30.2.2 behind an MTU of 800.
+fn narrow_path(test: &str) -> [Namespace; 3] {
+    let [near, router, far] =
+        ["near", "router", "far"].map(|name| Namespace::new(&format!("{test}-{name}")));
+    for (place, namespace, mtu) in [(1, &near, "1500"), (2, &far, "800")] {
+        let link = format!("link{place}");
+        let peer = ["peer", "name", &link, "netns", router.name()];
+        namespace.inside("ip", &[&["link", "add", "eth0", "type", "veth"], &peer[..]].concat());
+        router.inside("ip", &["link", "set", &link, "mtu", mtu, "up"]);
+        router.inside("ip", &["address", "add", &format!("10.30.{place}.1/24"), "dev", &link]);
+        namespace.inside("ip", &["link", "set", "eth0", "mtu", mtu, "up"]);
+        let own = format!("10.30.{place}.2/24");
+        namespace.inside("ip", &["address", "add", &own, "dev", "eth0"]);
+        let way = format!("10.30.{place}.1");
+        namespace.inside("ip", &["route", "add", "default", "via", &way]);
+    }
+    router.inside("sysctl", &["-w", "net.ipv4.ip_forward=1"]);
+    router.inside("nft", &["add table ip silent"]);
+    let hook = "{ type filter hook output priority 0; }";
+    router.inside("nft", &[&format!("add chain ip silent output {hook}")]);
+    router.inside("nft", &["add rule ip silent output ip protocol icmp drop"]);
+    [near, router, far]
 }

@@ -1,7 +1,6 @@
 //! Batched socket calls on Linux.
 
 use std::io;
-use std::net::SocketAddr;
 
 use mio::net::UdpSocket;
 use rustix::net::sockopt::{
@@ -86,9 +85,10 @@ impl Socket {
 /// # Errors
 /// If the socket option cannot be set.
 pub fn allow_fragments(socket: &std::net::UdpSocket) -> io::Result<()> {
-    match socket.local_addr()? {
-        SocketAddr::V4(_) => set_ip_mtu_discover(socket, Ipv4PathMtuDiscovery::DONT)?,
-        SocketAddr::V6(_) => set_ipv6_mtu_discover(socket, Ipv6PathMtuDiscovery::DONT)?,
+    // An IPv6 socket follows this option towards IPv4 addresses.
+    set_ip_mtu_discover(socket, Ipv4PathMtuDiscovery::DONT)?;
+    if socket.local_addr()?.is_ipv6() {
+        set_ipv6_mtu_discover(socket, Ipv6PathMtuDiscovery::DONT)?;
     }
     Ok(())
 }
