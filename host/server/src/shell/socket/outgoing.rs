@@ -8,7 +8,6 @@ use std::io::{self, IoSlice};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
 
-use log::debug;
 use mio::net::UdpSocket;
 use nix::cmsg_space;
 use nix::errno::Errno;
@@ -31,7 +30,7 @@ pub struct Outgoing {
     used: usize,
     runs: [Run; RUNS],
     count: usize,
-    /// Whether segmentation offload is available.
+    /// Whether the kernel has segmentation offload. A route may still refuse it.
     cuts: bool,
 }
 
@@ -114,9 +113,11 @@ impl Outgoing {
     /// to which a send failed.
     pub fn flush(&mut self, socket: &UdpSocket, lost: &mut dyn FnMut(Endpoint, io::Error)) -> u64 {
         let (mut done, mut calls) = (0, 0);
+        let mut refused = None;
         while done < self.count {
             calls += 1;
-            match self.send_from(done, socket) {
+            let is_cut = refused != Some(done);
+            match self.send_from(done, is_cut, socket) {
                 // A failing datagram ends the call early, and yields its error once it comes first.
                 Ok(sent) => done += sent,
                 Err(Errno::EINTR) => {}
@@ -126,12 +127,12 @@ impl Outgoing {
                 {
                     self.local = None;
                 }
-                // The interface lacks offload, or its MTU is below the segment size.
-                Err(error @ (Errno::EINVAL | Errno::EIO | Errno::EMSGSIZE | Errno::EOPNOTSUPP))
-                    if self.cuts && self.runs.get(done).is_some_and(Run::has_several) =>
+                // This route lacks offload, or its MTU is below the segment size. Routes differ and
+                // change, so the next run tries again, at the cost of one call.
+                Err(Errno::EINVAL | Errno::EIO | Errno::EMSGSIZE | Errno::EOPNOTSUPP)
+                    if is_cut && self.runs.get(done).is_some_and(Run::has_several) =>
                 {
-                    debug!("datagrams are sent one at a time from now on: {error}");
-                    self.cuts = false;
+                    refused = Some(done);
                 }
                 Err(error) => {
                     if let Some(run) = self.runs.get(done) {
@@ -146,12 +147,17 @@ impl Outgoing {
     }
 
     /// Sends runs starting at `first`, and returns how many were sent completely.
-    fn send_from(&mut self, first: usize, socket: &UdpSocket) -> Result<usize, Errno> {
+    fn send_from(
+        &mut self,
+        first: usize,
+        is_cut: bool,
+        socket: &UdpSocket,
+    ) -> Result<usize, Errno> {
         let waiting = self.runs.get_mut(first..self.count).unwrap_or_default();
         let Some(run) = waiting.first_mut().filter(|run| run.has_several()) else {
             return self.send_single(first, socket);
         };
-        let (is_cut, each) = (self.cuts, u16::try_from(run.each).unwrap_or(u16::MAX));
+        let each = u16::try_from(run.each).unwrap_or(u16::MAX);
         // Without offload, each call sends one datagram.
         let end = if is_cut { run.end } else { run.start + run.each };
         let slices = [[IoSlice::new(self.bytes.get(run.start..end).unwrap_or_default())]];
@@ -273,22 +279,37 @@ mod tests {
     use crate::addressing::loopback;
 
     #[test]
-    fn where_the_system_cuts_nothing_they_leave_one_by_one() {
-        let (to, from) = [(); 2].map(|()| std::net::UdpSocket::bind(loopback(0)).unwrap()).into();
-        to.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+    fn a_refused_run_leaves_one_by_one_and_later_runs_are_still_offloaded() {
+        let [narrow, wide, from] =
+            [(); 3].map(|()| std::net::UdpSocket::bind(loopback(0)).unwrap());
         let mut outgoing = Outgoing::new(&from).unwrap();
         let from = UdpSocket::from_std(from);
-        let datagrams = [&b"first"[..], b"other", b"last"];
-        for datagram in datagrams {
-            outgoing.add(to.local_addr().unwrap().into(), datagram);
+        let flush_with_a_run = |outgoing: &mut Outgoing| {
+            let datagrams = [&b"first"[..], b"other", b"last"];
+            for datagram in datagrams {
+                outgoing.add(wide.local_addr().unwrap().into(), datagram);
+            }
+            let calls = outgoing.flush(&from, &mut |_, error| panic!("{error}"));
+            for datagram in datagrams {
+                assert_eq!(next(&wide), datagram);
+            }
+            calls
+        };
+        // A small MTU needs root, but the kernel also refuses a run of more than 128 segments.
+        let bytes = Vec::from_iter(0..130);
+        outgoing.add(narrow.local_addr().unwrap().into(), &bytes);
+        outgoing.runs[0].each = 1;
+        assert_eq!(flush_with_a_run(&mut outgoing), 1 + 130 + 1);
+        for byte in bytes {
+            assert_eq!(next(&narrow), [byte]);
         }
-        assert_eq!(outgoing.count, 1, "they go together");
-        outgoing.cuts = false;
-        assert_eq!(outgoing.flush(&from, &mut |_, error| panic!("{error}")), 3);
-        let mut buffer = [0; 100];
-        for datagram in datagrams {
-            let length = to.recv(&mut buffer).unwrap();
-            assert_eq!(&buffer[..length], datagram);
-        }
+        assert_eq!(flush_with_a_run(&mut outgoing), 1);
+    }
+
+    fn next(socket: &std::net::UdpSocket) -> Vec<u8> {
+        socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        let mut buffer = [0; 200];
+        let length = socket.recv(&mut buffer).unwrap();
+        buffer[..length].to_vec()
     }
 }
