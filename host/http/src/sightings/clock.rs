@@ -9,9 +9,7 @@ pub fn now_us() -> u64 {
 
 #[cfg(unix)]
 fn now() -> Duration {
-    use rustix::time::{ClockId, clock_gettime};
-
-    Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default()
+    coracle_server::internal::system_clock()
 }
 
 /// The wall clock, because an `Instant` cannot be shared with another process.

@@ -28,7 +28,7 @@ impl Clock {
 }
 
 /// Reads the monotonic clock of sessions over UDP, which runs during a suspend. On Linux it is
-/// `CLOCK_BOOTTIME`.
+/// `CLOCK_BOOTTIME`, and on macOS `CLOCK_MONOTONIC_RAW`.
 #[must_use]
 pub fn system_clock() -> Duration {
     system::now()
@@ -39,34 +39,46 @@ mod system {
     use std::time::Duration;
 
     use coracle::Ticks;
-    use rustix::time::{ClockId, clock_gettime};
+    use rustix::time::{ClockId, Timespec, clock_gettime};
 
     pub fn now() -> Duration {
-        Duration::try_from(clock_gettime(WITH_SUSPENDS)).unwrap_or_default()
+        Duration::try_from(with_suspends()).unwrap_or_default()
     }
 
     pub fn microseconds() -> u64 {
-        read(WITH_SUSPENDS)
+        in_microseconds(with_suspends())
     }
 
     /// The processor time that this thread has used.
     pub fn thread_time() -> Ticks {
-        Ticks(read(ClockId::ThreadCPUTime))
+        Ticks(in_microseconds(clock_gettime(ClockId::ThreadCPUTime)))
     }
 
     #[inline]
-    fn read(clock: ClockId) -> u64 {
-        let time = clock_gettime(clock);
+    fn in_microseconds(time: Timespec) -> u64 {
         let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
         let rest = u64::try_from(time.tv_nsec).unwrap_or(0) / 1000;
         seconds.saturating_mul(1_000_000).saturating_add(rest)
     }
 
-    #[cfg(target_os = "linux")]
-    const WITH_SUSPENDS: ClockId = ClockId::Boottime;
-    /// On macOS this one counts sleep, and `Instant` reads `CLOCK_UPTIME_RAW`, which does not.
-    #[cfg(not(target_os = "linux"))]
-    const WITH_SUSPENDS: ClockId = ClockId::Monotonic;
+    #[cfg(not(target_vendor = "apple"))]
+    #[inline]
+    fn with_suspends() -> Timespec {
+        #[cfg(target_os = "linux")]
+        const CLOCK: ClockId = ClockId::Boottime;
+        #[cfg(not(target_os = "linux"))]
+        const CLOCK: ClockId = ClockId::Monotonic;
+        clock_gettime(CLOCK)
+    }
+
+    /// Apple's `CLOCK_MONOTONIC` derives from the wall clock, and can step backwards. The raw one
+    /// counts sleep too, but rustix does not offer it there.
+    #[cfg(target_vendor = "apple")]
+    fn with_suspends() -> Timespec {
+        let clock = nix::time::ClockId::from_raw(nix::libc::CLOCK_MONOTONIC_RAW);
+        let time = clock.now().expect("macOS has had this clock since 10.12");
+        Timespec { tv_sec: time.tv_sec(), tv_nsec: time.tv_nsec() }
+    }
 }
 
 #[cfg(windows)]
