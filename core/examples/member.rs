@@ -100,8 +100,7 @@ fn run(ports: &[u16], loss: u32) -> Result<std::convert::Infallible, Box<dyn Err
                 // The member counts a datagram that it refuses.
                 Ok((length, from)) => _ = member.step(from, &buffer[..length]),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
-                // Windows reports here that an earlier datagram has reached a closed port.
-                Err(error) if error.kind() == ErrorKind::ConnectionReset => {}
+                Err(error) if is_undelivered(&error) => {}
                 Err(error) => return Err(error.into()),
             }
         }
@@ -149,6 +148,12 @@ fn run(ports: &[u16], loss: u32) -> Result<std::convert::Infallible, Box<dyn Err
             _ => {}
         }
     }
+}
+
+/// Windows fails a receive if an earlier datagram has reached a closed port, or run out of hops.
+fn is_undelivered(error: &io::Error) -> bool {
+    const WSAENETRESET: i32 = 10052;
+    error.kind() == ErrorKind::ConnectionReset || error.raw_os_error() == Some(WSAENETRESET)
 }
 
 fn address(id: u32) -> Result<SocketAddr, Box<dyn Error>> {

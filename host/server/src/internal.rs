@@ -46,7 +46,7 @@ pub use crate::settings::Founding;
 pub use crate::settings::choices::Lack;
 pub use crate::shell::clock::system_clock;
 pub use crate::shell::event_loop::bind;
-pub use crate::shell::socket::{Socket, enlarge_buffers};
+pub use crate::shell::socket::{Socket, enlarge_buffers, is_undelivered};
 pub use crate::shell::speed::TimeScale;
 pub use crate::storage::{HostStorage, STAGING, members};
 pub use crate::survivor::{Recovery, forget_stop, move_up, survivor};

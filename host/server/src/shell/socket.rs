@@ -18,7 +18,21 @@ pub use single::{Socket, allow_fragments};
 
 pub use buffers::enlarge_buffers;
 
+use std::io::{self, ErrorKind};
+
 use crate::datagram::Endpoint;
+
+/// Whether a receive has failed only to report that an earlier datagram did not arrive. The socket
+/// still works.
+#[must_use]
+pub fn is_undelivered(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset)
+        || error.raw_os_error() == Some(WSAENETRESET)
+}
+
+/// Windows' report of an expired time to live. It has no `ErrorKind`, and no other system uses the
+/// number.
+const WSAENETRESET: i32 = 10052;
 
 #[cfg(test)]
 mod tests {

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use coracle::internal::message::Message;
 use coracle::internal::wire::decode;
 use coracle_server::internal::address::place;
-use coracle_server::internal::{FastChecksum, enlarge_buffers};
+use coracle_server::internal::{FastChecksum, enlarge_buffers, is_undelivered};
 use mio::net::UdpSocket;
 use mio::{Events, Interest, Poll, Token, Waker};
 
@@ -141,12 +141,9 @@ impl Carrier {
         loop {
             let (length, source) = match self.proxies[to].socket.recv_from(buffer) {
                 Ok(received) => received,
-                Err(error) => match error.kind() {
-                    ErrorKind::WouldBlock => return Ok(()),
-                    // An earlier datagram has reached a closed port.
-                    ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset => continue,
-                    _ => return Err(error),
-                },
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
+                Err(error) if is_undelivered(&error) => continue,
+                Err(error) => return Err(error),
             };
             let state = &mut shared.lock();
             if state.is_ended {

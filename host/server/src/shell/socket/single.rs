@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use mio::net::UdpSocket;
 
-use super::Endpoint;
+use super::{Endpoint, is_undelivered};
 
 /// Would let routers fragment datagrams, but there is no portable option for that.
 ///
@@ -76,18 +76,16 @@ impl Socket {
     pub const fn flush(&mut self, _lost: &mut dyn FnMut(Endpoint, io::Error)) {}
 }
 
-/// Skips reports of closed ports. Windows gives one for each datagram that was sent to a dead peer.
+/// Skips reports of undelivered datagrams. Windows gives one for each that was sent to a dead peer.
 fn next_datagram(
     mut receive: impl FnMut() -> io::Result<(usize, SocketAddr)>,
 ) -> io::Result<Option<(usize, Endpoint)>> {
     loop {
         return match receive() {
             Ok((length, from)) => Ok(Some((length, from.into()))),
-            Err(error) => match error.kind() {
-                ErrorKind::ConnectionReset | ErrorKind::ConnectionRefused => continue,
-                ErrorKind::WouldBlock => Ok(None),
-                _ => Err(error),
-            },
+            Err(error) if is_undelivered(&error) => continue,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(None),
+            Err(error) => Err(error),
         };
     }
 }
@@ -106,5 +104,13 @@ mod tests {
         assert_eq!(next().unwrap(), Some((5, peer.into())));
         assert_eq!(next().unwrap(), None);
         assert_eq!(next().unwrap_err().kind(), ErrorKind::OutOfMemory);
+    }
+
+    #[test]
+    fn a_report_of_an_expired_datagram_is_skipped() {
+        let mut script =
+            [Err(io::Error::from_raw_os_error(10052)), Ok((5, loopback(7)))].into_iter();
+        let received = next_datagram(|| script.next().unwrap());
+        assert_eq!(received.unwrap(), Some((5, loopback(7).into())));
     }
 }
