@@ -68,6 +68,8 @@ pub enum ChangeError {
     Failed,
     /// Witnesses would be a majority of the voters, so a quorum might hold no data.
     TooManyWitnesses,
+    /// This member has not confirmed that it applies wide sessions.
+    Unconfirmed(NodeId),
 }
 
 /// The reason a leadership transfer was refused. Nothing has changed.

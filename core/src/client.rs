@@ -9,11 +9,15 @@ mod request;
 mod servers;
 mod ticket;
 mod typed;
+#[cfg(feature = "alloc")]
+mod wide;
 
 pub use event::{ClientCounters, ClientDropped, ClientEvent, Fate, Outcome};
 pub use options::{ClientOptions, ClientSetupError, RetryError, Server, StartError};
 pub use ticket::Ticket;
 pub use typed::{AnswerBytes, MachineClient, MachineEvent};
+#[cfg(feature = "alloc")]
+pub use wide::{Grant, Lane};
 
 use heapless::Vec;
 use rand_core::Rng;
@@ -29,7 +33,8 @@ use crate::wire::PaddingHint;
 ///
 /// Start an operation, then poll until `None` and send the datagrams. Pass incoming datagrams to
 /// `step` and elapsed time to `tick`, and poll again after either. The first command opens a
-/// session, so that retries take effect only once.
+/// session, so that retries take effect only once. After a pause of `retry_max`, the client asks
+/// whether that session is still open before it sends a command, and otherwise opens another.
 ///
 /// An operation has no timeout: it runs until it is answered or cancelled. Cancelling a command
 /// after it was sent leaves a gap in the sequence numbers.
@@ -101,6 +106,29 @@ struct Session {
     epoch: Epoch,
     /// The sequence number of the current command, or else of the next one.
     sequence: u64,
+    /// When it was last known to be open; `NEVER` if the next command can count on that.
+    used_at: Ticks,
+    /// Whether it must be checked before the next command.
+    is_doubted: bool,
+    /// Whether a ticket may still need it.
+    has_ticket: bool,
+    #[cfg(feature = "alloc")]
+    is_wide: bool,
+}
+
+impl Session {
+    const fn new(id: SessionId, epoch: Epoch, sequence: u64, used_at: Ticks) -> Self {
+        Self {
+            id,
+            epoch,
+            sequence,
+            used_at,
+            is_doubted: false,
+            has_ticket: false,
+            #[cfg(feature = "alloc")]
+            is_wide: false,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -133,6 +161,9 @@ struct Active {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Command,
+    /// Opens a session of this encoded kind, or checks the one that is open.
+    #[cfg(feature = "alloc")]
+    Open(u64),
     Query,
     /// The status of this server, or of any.
     Status(Option<usize>),
@@ -237,16 +268,6 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         self.opens_without_copies = true;
     }
 
-    /// Marks the next session as one of the many that a member opens for its own commands. While
-    /// other clients use at most half of the table, a leader evicts such sessions instead of theirs.
-    /// Does nothing during an operation or a session.
-    #[cfg(feature = "alloc")]
-    pub(crate) const fn belong_to_member(&mut self) {
-        if self.session.is_none() && self.is_idle() {
-            self.id = self.id.for_member();
-        }
-    }
-
     /// Advances time by `elapsed` ticks. A request that timed out is retried at another server.
     pub fn tick(&mut self, elapsed: Ticks) {
         self.now = self.now.plus(elapsed);
@@ -332,10 +353,10 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     }
 
     /// The session and sequence number of the command under way, or else of the next one. `None`
-    /// until a session is open.
+    /// until a session is known to be open.
     #[must_use]
     pub(crate) fn command_id(&self) -> Option<(SessionId, u64)> {
-        self.session.map(|session| (session.id, session.sequence))
+        self.session.filter(|it| !it.is_doubted).map(|session| (session.id, session.sequence))
     }
 
     /// The client's random id, which is redrawn whenever its session ends.
@@ -360,12 +381,6 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     #[must_use]
     pub const fn counters(&self) -> &ClientCounters {
         &self.counters
-    }
-
-    const fn advance_sequence(&mut self) {
-        if let Some(session) = &mut self.session {
-            session.sequence = session.sequence.saturating_add(1);
-        }
     }
 
     /// Moves to a different server in the round robin, if there is one.
@@ -454,14 +469,28 @@ impl Active {
     }
 
     const fn is_free_to_move(&self) -> bool {
-        match self.kind {
-            Kind::Command
-            | Kind::Query
-            | Kind::Status(None)
-            | Kind::Peers(None, _)
-            | Kind::Admin(None, ..) => true,
-            Kind::Status(Some(_)) | Kind::Peers(Some(_), _) | Kind::Admin(Some(_), ..) => false,
+        self.kind.server().is_none()
+    }
+}
+
+impl Kind {
+    /// The only server that the request is for, if there is one.
+    const fn server(self) -> Option<usize> {
+        match self {
+            Self::Status(at) | Self::Peers(at, _) | Self::Admin(at, ..) => at,
+            Self::Command | Self::Query => None,
+            #[cfg(feature = "alloc")]
+            Self::Open(_) => None,
         }
+    }
+
+    /// The encoded kind of session, if the operation only opens one.
+    const fn opens(self) -> Option<u64> {
+        #[cfg(feature = "alloc")]
+        if let Self::Open(kind) = self {
+            return Some(kind);
+        }
+        None
     }
 }
 

@@ -1,4 +1,5 @@
-//! Congestion control for everything that is sent in bulk: entries, snapshots and long transfers.
+//! Congestion control for everything that is sent in bulk: entries, snapshots, clients' streams and
+//! long transfers.
 //!
 //! The window limits the bytes in the network. It is tested in *rounds*: one begins with the
 //! datagram that fills the window, and ends with the reply to it or to a later one. What arrived in
@@ -91,7 +92,14 @@ impl Congestion {
     /// Whether the window has room for another full datagram.
     #[must_use]
     pub fn may_send(&self, datagram: u16) -> bool {
-        self.in_flight.saturating_add(datagram.into()) <= self.window(datagram)
+        self.has_room(0, datagram)
+    }
+
+    /// Like [`may_send`](Self::may_send), beside `reserved` bytes that are about to be sent.
+    #[must_use]
+    pub fn has_room(&self, reserved: u32, datagram: u16) -> bool {
+        let in_flight = self.in_flight.saturating_add(reserved);
+        in_flight.saturating_add(datagram.into()) <= self.window(datagram)
     }
 
     /// Records that datagram `number` was sent with `bytes`. Numbers must grow, but may have gaps.

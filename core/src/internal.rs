@@ -5,14 +5,18 @@ mod forward;
 use rand_core::Rng;
 
 pub use crate::__forward as forward;
+#[cfg(feature = "alloc")]
+pub use crate::client::{Grant, Lane};
 pub use crate::configuration::encode_configuration;
 pub use crate::congestion::{Arrived, Congestion, WindowBounds};
 pub use crate::encode::encoded_length;
 #[cfg(feature = "alloc")]
+pub use crate::lanes::{LANES, SessionKind, lane_client, lane_of};
+#[cfg(feature = "alloc")]
 pub use crate::machine::offload::{Offload, Restorer, SnapshotKind};
 pub use crate::node::CommandContent;
 #[cfg(feature = "alloc")]
-pub use crate::node::{LONG_LEVEL, LongReadiness, OpenSession};
+pub use crate::node::{LONG_LEVEL, LongReadiness, MIN_SESSIONS, Opening, session_switch};
 pub use crate::raft::{Membership, NarrowPath};
 pub use crate::types::Nonce;
 use crate::*;
@@ -32,6 +36,8 @@ forward! {
     pub trait NodeInternals[P: Platform];
     impl[P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize]
         NodeInternals<P> for Node<P, MEMBERS, SESSIONS, PENDING> {
+        #[cfg(feature = "alloc")]
+        fn allow_wide_sessions(self: &mut Self);
         #[cfg(feature = "alloc")]
         fn approve_recruit(self: &mut Self, recruit: Option<MemberId>);
         #[cfg(feature = "alloc")]
@@ -53,6 +59,8 @@ forward! {
         #[cfg(feature = "alloc")]
         fn has_session(self: &Self, session: SessionId) -> bool;
         fn has_unstored_commit(self: &Self) -> bool;
+        #[cfg(feature = "alloc")]
+        fn has_wide_sessions(self: &Self) -> bool;
         #[cfg(feature = "alloc")]
         fn is_state_away(self: &Self) -> bool;
         fn limit_snapshot_delay(self: &mut Self, longest: Ticks);
@@ -87,10 +95,6 @@ forward! {
         fn session_count(self: &Self) -> usize;
         #[cfg(feature = "alloc")]
         fn session_limit(self: &Self) -> Option<usize>;
-        #[cfg(feature = "alloc")]
-        fn sessions(self: &Self) -> impl Iterator<Item = OpenSession>;
-        #[cfg(feature = "alloc")]
-        fn sessions_after_log(self: &Self) -> alloc::vec::Vec<OpenSession>;
         #[cfg(feature = "alloc")]
         fn short_command_limit(self: &Self) -> usize;
         fn store_commit(self: &mut Self);
@@ -142,12 +146,22 @@ forward! {
 
 forward! {
     /// What they need from a [`Client`].
-    pub trait ClientInternals[];
+    pub trait ClientInternals[A];
     impl[A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: usize]
-        ClientInternals for Client<A, S, R, SERVERS, BYTES> {
+        ClientInternals<A> for Client<A, S, R, SERVERS, BYTES> {
         fn admin_in_term(self: &mut Self, server: Option<usize>, admin: Admin, term: Term) -> Result<(), StartError>;
         #[cfg(feature = "alloc")]
-        fn belong_to_member(self: &mut Self);
+        fn close(self: &mut Self, buffer: &mut [u8]) -> Option<(A, usize)>;
+        #[cfg(feature = "alloc")]
+        fn enter_lane(self: &mut Self, grant: Grant, lane: Lane);
+        #[cfg(feature = "alloc")]
+        fn grant(self: &Self) -> Option<Grant>;
+        #[cfg(feature = "alloc")]
+        fn is_finished(self: &Self) -> bool;
+        #[cfg(feature = "alloc")]
+        fn last_number(self: &Self) -> u64;
+        #[cfg(feature = "alloc")]
+        fn open(self: &mut Self, kind: SessionKind) -> Result<(), StartError>;
         fn command_id(self: &Self) -> Option<(SessionId, u64)>;
         fn command_with(self: &mut Self, write: impl FnOnce(&mut [u8]) -> Option<usize>) -> Result<(), StartError>;
         fn open_without_copies(self: &mut Self);

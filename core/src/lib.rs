@@ -251,6 +251,8 @@ mod era;
 mod hash;
 #[doc(hidden)]
 pub mod internal;
+#[cfg(feature = "alloc")]
+mod lanes;
 mod log;
 mod machine;
 mod message;

@@ -72,6 +72,9 @@ pub enum Admin {
     Members,
     /// Tells the receiver to abandon this epoch, and start a new cluster alone from its data.
     FoundAlone(Epoch),
+    /// Switches the cluster to wide sessions, after which no earlier version can be a member. Only
+    /// the leader accepts it, and answers as for a change.
+    Upgrade,
 }
 
 /// The answer to an operator.
@@ -382,6 +385,10 @@ pub enum Signal {
     LongAnswer,
     /// Asks the leader to announce commits without waiting for its next append.
     CommitRequest,
+    /// Asks whether the receiver applies wide sessions.
+    WideQuestion,
+    /// The sender applies wide sessions.
+    WideAnswer,
 }
 
 /// A candidate's request for entries, to a voter that has refused it.
@@ -538,7 +545,7 @@ pub enum Answer<'a> {
     Busy,
     /// The command's outcome is unknown. Resend it in the same session.
     Unknown,
-    /// The session has ended. The outcome of its last command is unknown.
+    /// The session has ended, or has forgotten the command. Its outcome is unknown.
     SessionExpired,
     /// The request can never be served. Nothing happened.
     Refused(Refusal),
@@ -554,6 +561,8 @@ pub enum Answer<'a> {
     },
     /// The answer to an operator's request.
     Admin(#[serde(borrow)] AdminAnswer<'a>),
+    /// The session is open, and has lanes.
+    OpenedWide(SessionId),
 }
 
 /// Why a request is permanently refused. Nothing happened.

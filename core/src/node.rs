@@ -9,8 +9,6 @@ mod backlog;
 mod caller;
 mod command;
 mod copies;
-#[cfg(feature = "alloc")]
-mod eviction;
 mod image;
 mod levels;
 #[cfg(feature = "alloc")]
@@ -26,14 +24,18 @@ mod setup;
 mod snapshot;
 mod state;
 mod survivor;
+#[cfg(feature = "alloc")]
+mod switch;
 
 pub use caller::Caller;
 pub use command::Content as CommandContent;
 #[cfg(feature = "alloc")]
-pub use eviction::OpenSession;
+pub use command::Opening;
 pub use image::RetireError;
 #[cfg(feature = "alloc")]
-pub use long::{LONG_LEVEL, LongLimits, LongReadiness};
+pub use long::{LONG_LEVEL, LongLimits, LongReadiness, session_switch};
+#[cfg(feature = "alloc")]
+pub use switch::MIN_SESSIONS;
 
 use core::num::NonZeroU64;
 
@@ -117,6 +119,8 @@ pub struct Node<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const 
     pending: PendingTable<P, PENDING>,
     #[cfg(feature = "alloc")]
     long: long::Long,
+    #[cfg(feature = "alloc")]
+    switch: switch::Switch,
     /// The handler for recovery requests. Without it they are refused, and their code is not
     /// linked.
     founder: Option<Founder<Self, P>>,
@@ -416,6 +420,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub fn step(&mut self, from: P::Address, datagram: &[u8]) -> Result<(), Dropped> {
         self.raft.set_room(self.storage.room());
+        #[cfg(feature = "alloc")]
+        self.judge_small_members();
         match self.raft.step(datagram)? {
             Received::Peer => {
                 if let Some((peer, member, signal)) = self.raft.take_signal() {
@@ -439,8 +445,16 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             Signal::LongAnswer => self.on_long_answer(member),
             #[cfg(feature = "alloc")]
             Signal::CommitRequest => self.on_commit_request(peer),
+            #[cfg(feature = "alloc")]
+            Signal::WideQuestion => self.on_wide_question(peer),
+            #[cfg(feature = "alloc")]
+            Signal::WideAnswer => self.on_wide_answer(member),
             #[cfg(not(feature = "alloc"))]
-            Signal::LongQuestion | Signal::LongAnswer | Signal::CommitRequest => {}
+            Signal::LongQuestion
+            | Signal::LongAnswer
+            | Signal::CommitRequest
+            | Signal::WideQuestion
+            | Signal::WideAnswer => {}
         }
     }
 
@@ -526,6 +540,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             #[cfg(feature = "alloc")]
             {
                 self.rehearsal = rehearsal::Rehearsal::new();
+                self.forget_switch();
             }
             return Ok(Some(Event::LeftEpoch { epoch }));
         }
@@ -607,7 +622,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 Some(Output::Failed(violation)) => return self.on_violation(violation),
                 None => {
                     #[cfg(feature = "alloc")]
-                    if self.long.has_work && self.advance_long() {
+                    if self.advance_switch() || self.long.has_work && self.advance_long() {
                         continue;
                     }
                     break;

@@ -249,6 +249,11 @@ pub struct Raft<M, R, S, const N: usize> {
     /// If a recruit needs the host's approval to be promoted: the one that has it.
     #[cfg(feature = "alloc")]
     approval: Option<Option<MemberId>>,
+    /// Whether the node's sessions would not fit a board, and whether one was refused for that.
+    #[cfg(feature = "alloc")]
+    bars_small_members: bool,
+    #[cfg(feature = "alloc")]
+    is_small_member_waiting: bool,
 
     // The role, and the members.
     role: Role<N>,

@@ -95,24 +95,6 @@ random_quantity! {
     ClientId
 }
 
-#[cfg(feature = "alloc")]
-impl ClientId {
-    /// The highest 16 bits in the ids of the clients through which members send their own commands.
-    const MEMBER_PREFIX: u64 = 0xc07a << 48;
-    const RANDOM_BITS: u64 = u64::MAX >> 16;
-
-    /// Whether it is that of a member's own client. One in 65,536 other ids
-    /// looks like that too.
-    #[must_use]
-    pub const fn is_members(self) -> bool {
-        self.0 & !Self::RANDOM_BITS == Self::MEMBER_PREFIX
-    }
-
-    pub(crate) const fn for_member(self) -> Self {
-        Self(self.0 & Self::RANDOM_BITS | Self::MEMBER_PREFIX)
-    }
-}
-
 random_quantity! {
     /// A random number that a valid answer must echo.
     Nonce

@@ -72,6 +72,12 @@ pub(crate) fn is_request_of_operator(datagram: &[u8]) -> bool {
     }
 }
 
+/// Whether a request for the status really concerns its client's session, and so is for the leader.
+#[must_use]
+pub fn concerns_session(request: &crate::message::Request<'_>) -> bool {
+    matches!(PaddingHint::read(request.padding), PaddingHint::Check { .. } | PaddingHint::Close(_))
+}
+
 /// The client named in the header, or `None` for a datagram between members.
 #[must_use]
 pub fn client_of(datagram: &[u8]) -> Option<ClientId> {

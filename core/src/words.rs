@@ -108,6 +108,7 @@ words! {
         Self::LogFull => "the log is full: try again",
         Self::Failed => "the node has failed",
         Self::TooManyWitnesses => "witnesses would be a majority of the voters",
+        Self::Unconfirmed(id) => ("node {id} is down, is a board, or runs an earlier version"),
     }
     TransferError {
         Self::NotLeader(leader) => ("{}", Elsewhere(*leader)),

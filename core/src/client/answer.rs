@@ -8,14 +8,17 @@ use crate::configuration::Members;
 use crate::message::{Admin, AdminAnswer, Answer, Message, Refusal, Reply};
 use crate::seal::Seal;
 use crate::status::{PeerPage, Status, count};
-use crate::types::{ClientId, Epoch, NodeId, SessionId};
+use crate::types::{ClientId, Epoch, Index, NodeId, SessionId, Ticks};
 use crate::wire::{self, PaddingHint, Route};
 
 /// The effect of a reply on the operation.
 #[allow(clippy::large_enum_variant, reason = "it lives no longer than a call")]
 #[derive(Clone, Copy)]
 enum Verdict<'a> {
-    Opened(SessionId),
+    /// The session, and whether it is wide.
+    Opened(SessionId, bool),
+    /// Whether the session is to be kept.
+    Checked(bool),
     Ended(Ending, &'a [u8]),
     Redirected(Option<NodeId>),
     Busy,
@@ -101,10 +104,11 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     ) -> Result<Verdict<'a>, ClientDropped> {
         let is_awaited = matches!(active.due, Due::Answer(_)) && reply.echo == self.number;
         let advice = |verdict| if is_awaited { Ok(verdict) } else { Err(ClientDropped::Stale) };
-        match (self.next_request(active.kind), reply.answer) {
-            (NextRequest::Open, Answer::Opened(session)) if session.0 != 0 && epoch.0 != 0 => {
-                Ok(Verdict::Opened(session))
-            }
+        let request = self.next_request(active.kind);
+        if let Some(verdict) = interpret_session(active.kind, request, epoch, &reply.answer) {
+            return Ok(verdict);
+        }
+        match (request, reply.answer) {
             (NextRequest::Command(session), Answer::Applied { entry, response })
                 if session.epoch == epoch =>
             {
@@ -141,6 +145,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
             (NextRequest::Admin(_), Answer::Admin(answer)) if OPERATOR => interpret_admin(answer),
             (
                 NextRequest::Open
+                | NextRequest::Check(_)
                 | NextRequest::Command(_)
                 | NextRequest::Query
                 | NextRequest::Admin(_),
@@ -165,12 +170,14 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
             }
             (
                 NextRequest::Open
+                | NextRequest::Check(_)
                 | NextRequest::Command(_)
                 | NextRequest::Query
                 | NextRequest::Status
                 | NextRequest::Peers(_)
                 | NextRequest::Admin(_),
                 Answer::Opened(_)
+                | Answer::OpenedWide(_)
                 | Answer::Applied { .. }
                 | Answer::Answered { .. }
                 | Answer::Status(_)
@@ -202,6 +209,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
             NextRequest::Command(_) if may_come => Fate::Unknown,
             NextRequest::Command(_)
             | NextRequest::Open
+            | NextRequest::Check(_)
             | NextRequest::Query
             | NextRequest::Status
             | NextRequest::Peers(_)
@@ -236,11 +244,23 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         epoch: Epoch,
     ) {
         match verdict {
-            Verdict::Opened(id) => {
-                self.session = Some(Session { id, epoch, sequence: 1 });
-                self.prefer_server(place);
-                let first = self.number.saturating_add(1);
-                self.phase = Phase::Active(Active::new(active.kind, first));
+            #[cfg_attr(not(feature = "alloc"), expect(unused_variables, reason = "none is"))]
+            Verdict::Opened(id, is_wide) => {
+                self.session = Some(Session {
+                    #[cfg(feature = "alloc")]
+                    is_wide,
+                    ..Session::new(id, epoch, 1, Ticks::NEVER)
+                });
+                self.go_on(active.kind, place, from, epoch);
+            }
+            Verdict::Checked(is_kept) => {
+                match &mut self.session {
+                    Some(session) if is_kept => {
+                        (session.used_at, session.is_doubted) = (Ticks::NEVER, false);
+                    }
+                    Some(_) | None => self.drop_session(),
+                }
+                self.go_on(active.kind, place, from, epoch);
             }
             Verdict::Ended(ending, content) => {
                 let ending = self.store_reply(ending, content);
@@ -265,6 +285,19 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         }
     }
 
+    /// Continues an operation after a session was opened, confirmed or given up.
+    fn go_on(&mut self, kind: Kind, place: Option<usize>, from: NodeId, epoch: Epoch) {
+        self.prefer_server(place);
+        self.phase = match self.session.filter(|_| kind.opens().is_some()) {
+            Some(session) => {
+                self.length = 0;
+                let ending = Ending::Answered(Index(session.id.0));
+                Phase::Finished(Finish { kind, from, epoch, ending })
+            }
+            None => Phase::Active(Active::new(kind, self.number.saturating_add(1))),
+        };
+    }
+
     /// Starts the next operation at the server that answered this one.
     const fn prefer_server(&mut self, place: Option<usize>) {
         if let Some(place) = place {
@@ -286,10 +319,13 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     /// A finished command uses up its sequence number even if it was refused, so that a delayed
     /// copy cannot be mistaken for the next command.
     fn end(&mut self, kind: Kind, ending: Ending) {
-        match (kind, ending) {
-            (_, Ending::SessionExpired | Ending::EpochEnded) => self.drop_session(),
-            (Kind::Command, _) => self.advance_sequence(),
-            (Kind::Query | Kind::Status(_) | Kind::Peers(..) | Kind::Admin(..), _) => {}
+        if matches!(ending, Ending::SessionExpired | Ending::EpochEnded) {
+            self.drop_session();
+        } else if let (Kind::Command, Some(session)) = (kind, &mut self.session) {
+            session.sequence = session.sequence.saturating_add(1);
+            if matches!(ending, Ending::Applied(_)) {
+                session.used_at = self.now;
+            }
         }
     }
 
@@ -349,7 +385,9 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
             return;
         }
         match self.next_request(active.kind) {
-            NextRequest::Open | NextRequest::Command(_) => self.command_room = bytes,
+            NextRequest::Open | NextRequest::Check(_) | NextRequest::Command(_) => {
+                self.command_room = bytes;
+            }
             NextRequest::Query
             | NextRequest::Status
             | NextRequest::Peers(_)
@@ -364,6 +402,31 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         active.due = Due::Send;
         self.phase = Phase::Active(active);
     }
+}
+
+/// Interprets a reply that settles which session to use.
+fn interpret_session(
+    kind: Kind,
+    request: NextRequest,
+    epoch: Epoch,
+    answer: &Answer<'_>,
+) -> Option<Verdict<'static>> {
+    let is_valid = |session: &SessionId| session.0 != 0 && epoch.0 != 0;
+    Some(match (request, answer) {
+        (NextRequest::Open, Answer::Opened(id)) if is_valid(id) => Verdict::Opened(*id, false),
+        (NextRequest::Open, Answer::OpenedWide(id)) if is_valid(id) && kind.opens().is_some() => {
+            Verdict::Opened(*id, true)
+        }
+        // A command must still find out that its epoch has ended, and report that.
+        (NextRequest::Check(session), Answer::SessionExpired) => {
+            Verdict::Checked(session.epoch != epoch && kind == Kind::Command)
+        }
+        // A node that does not know the check refuses it.
+        (NextRequest::Check(_), Answer::Opened(_) | Answer::OpenedWide(_) | Answer::Refused(_)) => {
+            Verdict::Checked(true)
+        }
+        _ => return None,
+    })
 }
 
 /// Interprets the reply to an operator's request. Only a member list has bytes to store.

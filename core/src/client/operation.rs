@@ -114,7 +114,9 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         let hint = match admin {
             Admin::Change(_) => PaddingHint::InConfiguration(0),
             _ if term > Term(0) => PaddingHint::InTerm(term),
-            Admin::Transfer(_) | Admin::Members | Admin::FoundAlone(_) => PaddingHint::None,
+            Admin::Transfer(_) | Admin::Members | Admin::FoundAlone(_) | Admin::Upgrade => {
+                PaddingHint::None
+            }
         };
         self.start(Kind::Admin(server, admin, hint), 0, |_| Some(0))
     }
@@ -138,6 +140,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
                 }
                 NextRequest::Command(_)
                 | NextRequest::Open
+                | NextRequest::Check(_)
                 | NextRequest::Query
                 | NextRequest::Status
                 | NextRequest::Peers(_)
@@ -145,6 +148,9 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
             },
             Phase::Finished(finish) => (finish.fate(), Phase::Idle),
         };
+        if let (Phase::Abandoned { .. }, Some(session)) = (&next, &mut self.session) {
+            session.has_ticket = true;
+        }
         self.phase = next;
         fate
     }
@@ -185,7 +191,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         })
     }
 
-    fn start(
+    pub(super) fn start(
         &mut self,
         kind: Kind,
         limit: usize,
@@ -214,7 +220,9 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     /// skipped, or the next command could be mistaken for it.
     const fn forget_abandoned(&mut self) {
         if matches!(self.phase, Phase::Abandoned { .. }) {
-            self.advance_sequence();
+            if let Some(session) = &mut self.session {
+                session.sequence = session.sequence.saturating_add(1);
+            }
             self.phase = Phase::Idle;
         }
     }
@@ -225,9 +233,7 @@ impl Finish {
         match (self.kind, self.ending) {
             (_, Ending::Refused { fate, .. }) => fate,
             (Kind::Command, _) => Fate::Unknown,
-            (Kind::Query | Kind::Status(_) | Kind::Peers(..) | Kind::Admin(..), _) => {
-                Fate::NothingHappened
-            }
+            _ => Fate::NothingHappened,
         }
     }
 }

@@ -14,6 +14,7 @@ use crate::wire::{self, ClientRoute, HEADER_BYTES, Header, MAX_NUMBER, PaddingHi
 #[derive(Clone, Copy, Debug)]
 pub(super) enum NextRequest {
     Open,
+    Check(Session),
     Command(Session),
     Query,
     Status,
@@ -28,6 +29,11 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     pub(super) const fn next_request(&self, kind: Kind) -> NextRequest {
         match (kind, self.session) {
             (Kind::Command, None) => NextRequest::Open,
+            #[cfg(feature = "alloc")]
+            (Kind::Open(_), None) => NextRequest::Open,
+            #[cfg(feature = "alloc")]
+            (Kind::Open(_), Some(session)) => NextRequest::Check(session),
+            (Kind::Command, Some(session)) if session.is_doubted => NextRequest::Check(session),
             (Kind::Command, Some(session)) => NextRequest::Command(session),
             (Kind::Query, _) => NextRequest::Query,
             (Kind::Status(_), _) => NextRequest::Status,
@@ -48,8 +54,16 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
             self.phase = super::Phase::Active(active);
             return None;
         }
+        // Once a copy of a command is sent, the end of its session would leave its outcome unknown.
+        if let Some(session) = &mut self.session
+            && active.kind == Kind::Command
+            && self.number < active.first
+        {
+            session.is_doubted = self.now.since(session.used_at) > self.options.retry_max;
+            session.used_at = session.used_at.min(self.now);
+        }
         let number = self.number.saturating_add(1);
-        let to = self.servers.get(self.asked(&active))?.address;
+        let to = self.servers.get(active.kind.server().unwrap_or(self.target))?.address;
         let Some(length) = self.write(active.kind, number, buffer) else {
             count(&mut self.counters.short_buffers);
             return None;
@@ -64,30 +78,46 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         Some(ClientEvent::Send { to, datagram })
     }
 
-    /// The index of the server to send to.
-    pub(super) const fn asked(&self, active: &Active) -> usize {
-        match active.kind {
-            Kind::Status(Some(at)) | Kind::Peers(Some(at), _) | Kind::Admin(Some(at), ..) => at,
-            Kind::Command
-            | Kind::Query
-            | Kind::Status(None)
-            | Kind::Peers(None, _)
-            | Kind::Admin(None, ..) => self.target,
-        }
-    }
-
     fn write(&self, kind: Kind, number: u64, buffer: &mut [u8]) -> Option<usize> {
         let content = self.bytes.get(..self.length)?;
-        let (want, room) = match self.next_request(kind) {
-            NextRequest::Open => (Want::Open, self.command_room),
-            NextRequest::Command(Session { id: session, sequence, .. }) => {
-                (Want::Command { session, sequence, command: content }, self.command_room)
+        let (without_copies, opens) = (self.opens_without_copies, kind.opens());
+        let (want, room, hint) = match self.next_request(kind) {
+            NextRequest::Open => {
+                let hint = PaddingHint::Open { without_copies, kind: opens.unwrap_or(0) };
+                (Want::Open, self.command_room, hint)
             }
-            NextRequest::Query => (Want::Query { query: content }, self.query_room),
-            NextRequest::Status => (Want::Status, self.query_room),
-            NextRequest::Peers(first) => (Want::Peers { first }, self.query_room),
-            NextRequest::Admin(admin) => (Want::Admin(admin), self.query_room),
+            NextRequest::Check(Session { id: session, .. }) => {
+                let hint = PaddingHint::Check { session, wants_wide: opens.is_some() };
+                (Want::Status, CHECK_BYTES + S::BYTES, hint)
+            }
+            NextRequest::Command(Session { id: session, sequence, .. }) => {
+                let want = Want::Command { session, sequence, command: content };
+                (want, self.command_room, PaddingHint::None)
+            }
+            NextRequest::Query => {
+                (Want::Query { query: content }, self.query_room, PaddingHint::None)
+            }
+            NextRequest::Status => (Want::Status, self.query_room, PaddingHint::More),
+            NextRequest::Peers(first) => {
+                (Want::Peers { first }, self.query_room, PaddingHint::None)
+            }
+            NextRequest::Admin(admin) => {
+                let hint = if let Kind::Admin(.., hint) = kind { hint } else { PaddingHint::None };
+                (Want::Admin(admin), self.query_room, hint)
+            }
         };
+        self.write_request(number, &want, room, hint, buffer)
+    }
+
+    /// Writes a request that is padded to `room` bytes, with a hint.
+    pub(super) fn write_request(
+        &self,
+        number: u64,
+        want: &Want<'_>,
+        room: usize,
+        hint: PaddingHint,
+        buffer: &mut [u8],
+    ) -> Option<usize> {
         let route = ClientRoute {
             cluster: self.options.cluster,
             epoch: self.session.map_or(Epoch(0), |session| session.epoch),
@@ -95,13 +125,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         };
         let header = Header { number, route: Route::Client(route) };
         let longest = usize::from(self.options.datagram);
-        let hint = match kind {
-            Kind::Status(_) => PaddingHint::More,
-            Kind::Command if self.opens_without_copies => PaddingHint::WithoutCopies,
-            Kind::Admin(_, _, hint) => hint,
-            Kind::Command | Kind::Query | Kind::Peers(..) => PaddingHint::None,
-        };
-        write(&header, &want, hint, Room { wanted: room, longest }, &self.seal, buffer)
+        write(&header, want, hint, Room { wanted: room, longest }, &self.seal, buffer)
     }
 }
 
@@ -165,6 +189,11 @@ pub(super) const fn command_bytes(seal_bytes: usize) -> usize {
 pub(super) const fn query_bytes(seal_bytes: usize) -> usize {
     HEADER_BYTES + ROUTE_BYTES + TAG_BYTES + LENGTH_BYTES + NO_PADDING_BYTES + seal_bytes
 }
+
+/// The longest reply to the check of a session, without its seal. No status is that short, so a node
+/// that does not know the check refuses it.
+pub(super) const CHECK_BYTES: usize =
+    HEADER_BYTES + ROUTE_BYTES + NUMBER_BYTES + NODE_BYTES + TAG_BYTES + VARINT_BYTES;
 
 /// The initial padded length of a query. A server says if it needs more.
 pub(super) const QUERY_ROOM: usize = 256;

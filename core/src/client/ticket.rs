@@ -63,7 +63,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     #[must_use]
     pub fn ticket(&self) -> Option<Ticket<'_>> {
         let Phase::Abandoned { first } = self.phase else { return None };
-        let Session { id, epoch, sequence } = self.session?;
+        let Session { id, epoch, sequence, .. } = self.session?;
         let command = self.bytes.get(..self.length)?;
         let (client, session, number) = (self.id, id, self.number);
         Some(Ticket { client, epoch, session, sequence, first, number, command })
@@ -92,7 +92,8 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         // Higher numbers from under another id could be those that the issuer uses next.
         self.number = if self.id == client { self.number.max(number) } else { number };
         self.id = client;
-        self.session = Some(Session { id, epoch, sequence });
+        self.session =
+            Some(Session { has_ticket: true, ..Session::new(id, epoch, sequence, self.now) });
         self.phase = Phase::Active(Active::new(Kind::Command, first));
         Ok(())
     }
@@ -117,4 +118,4 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
 }
 
 /// Enough for hours of retries.
-const RESUMERS_NUMBERS: u64 = 1 << 20;
+pub(super) const RESUMERS_NUMBERS: u64 = 1 << 20;

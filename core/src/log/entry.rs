@@ -42,6 +42,12 @@ impl<'a> Entry<'a> {
         }
     }
 
+    /// Whether it switches wide sessions on. A state machine's own command of that level never has
+    /// these bytes, since no content begins with the second.
+    pub(crate) const fn begins_wide_sessions(&self) -> bool {
+        cfg!(feature = "alloc") && matches!((self.level, self.data), (62, [2, 0x80..=0xff, ..]))
+    }
+
     /// The data without the time prefix of level 2 and above.
     #[must_use]
     pub fn content(&self) -> &'a [u8] {

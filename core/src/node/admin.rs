@@ -26,6 +26,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         if is_leader && !self.storage.is_durable() && !self.keeps_voters(change) {
             return Err(ChangeError::FixedVoters);
         }
+        #[cfg(feature = "alloc")]
+        self.judge_small_members();
         self.raft.change(&[change])
     }
 
@@ -113,6 +115,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let is_late = matches!(hint, PaddingHint::InTerm(named) if named != term);
         match admin {
             Admin::Members => Work::Members,
+            #[cfg(feature = "alloc")]
+            Admin::Upgrade => self.on_upgrade(),
+            #[cfg(not(feature = "alloc"))]
+            Admin::Upgrade => {
+                let board = self.raft.member().id;
+                Work::Admin(AdminAnswer::NotChanged(ChangeError::Unconfirmed(board)))
+            }
             Admin::FoundAlone(_) if is_late => {
                 Work::Admin(AdminAnswer::NotFounded(FoundAloneError::OtherTerm(term)))
             }

@@ -4,7 +4,7 @@ use rand_core::Rng;
 
 use super::command::Content;
 use super::levels::advance;
-use super::sessions::{Admission, Sessions};
+use super::sessions::{Admission, Last, Sessions};
 use super::{Event, Node, NodeError, Platform, ResponseOf};
 use crate::encode::read_whole;
 use crate::log::{Entry, Memory};
@@ -17,8 +17,8 @@ use crate::types::{EntryId, SessionId, Term, Ticks};
 /// The result of applying an entry.
 pub(super) struct Applied<R> {
     pub(super) entry: EntryId,
-    /// The session that it opened, or that its command belongs to.
-    pub(super) session: Option<SessionId>,
+    /// The session and sequence number of its command, or the session that it opened and zero.
+    pub(super) session: Option<(SessionId, u64)>,
     pub(super) effect: Effect<R>,
 }
 
@@ -30,10 +30,8 @@ pub(super) enum Effect<R> {
     Before(EntryId, R),
     /// A session was opened, evicting this many others.
     Opened(SessionId, usize),
-    /// The session has expired.
+    /// The session has ended, or has forgotten the command.
     Expired,
-    /// A later command of the session has taken effect, so nobody is waiting for this one.
-    Superseded,
     /// The entry is not a command in any version: it only advances time, or no node wrote it.
     None,
 }
@@ -131,20 +129,27 @@ pub(super) fn apply_entry<F: StateMachine, const SESSIONS: usize>(
         }
         Some(Content::Open(client, most)) => {
             let (session, evicted) = sessions.open(id.index, client, most)?;
-            asked_by = Some(session);
+            asked_by = Some((session, 0));
             Effect::Opened(session, evicted)
         }
+        #[cfg(feature = "alloc")]
+        Some(Content::OpenWith(opening)) if sessions.wide.is_on() => {
+            let (session, evicted) = sessions.open_with(id.index, &opening)?;
+            asked_by = Some((session, 0));
+            Effect::Opened(session, evicted)
+        }
+        #[cfg(feature = "alloc")]
+        Some(Content::OpenWith(_)) => Effect::None,
         Some(Content::Session { session, sequence, command }) => {
-            asked_by = Some(session);
+            asked_by = Some((session, sequence));
             match sessions.begin(session, sequence, id.index) {
-                Admission::New(session) => {
+                Admission::New(last) => {
                     let command = read_whole(command).ok_or(CannotApply::Undecodable)?;
                     let response = machine.apply(command);
-                    session.finish(sequence, id, response.clone());
+                    *last = Some(Last::new(sequence, id, response.clone()));
                     Effect::Done(response)
                 }
                 Admission::Before(entry, response) => Effect::Before(entry, response),
-                Admission::Superseded => Effect::Superseded,
                 Admission::Unknown => Effect::Expired,
             }
         }
@@ -172,12 +177,12 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 (0..*evicted).for_each(|_| count(&mut counters.sessions_evicted));
             }
             Effect::Expired => count(&mut counters.sessions_expired),
-            Effect::Done(_) | Effect::Superseded | Effect::None => {}
+            Effect::Done(_) | Effect::None => {}
         }
-        if let Some(session) = session
+        if let Some((session, sequence)) = session
             && self.pending.has_entries()
         {
-            self.pending.on_applied(entry, self.sessions.client(session), &effect);
+            self.pending.on_applied(entry, self.sessions.sender(session, sequence), &effect);
         }
         #[cfg(feature = "alloc")]
         if let (Some(_), Effect::Done(response)) = (session, &effect) {
@@ -185,11 +190,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
         match effect {
             Effect::Done(response) => Some(Event::Applied { entry, response }),
-            Effect::Before(..)
-            | Effect::Opened(..)
-            | Effect::Expired
-            | Effect::Superseded
-            | Effect::None => None,
+            Effect::Before(..) | Effect::Opened(..) | Effect::Expired | Effect::None => None,
         }
     }
 }

@@ -237,17 +237,15 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
         self.client.client().is_finished()
     }
 
-    /// Gives up a session that the node knows to have ended, so that the next command opens a new
-    /// one. In the old one it would end with an unknown outcome.
+    /// Gives up a session of an earlier epoch, so that the next command opens a new one. In the old
+    /// one it would end with an unknown outcome.
     fn leave_ended_session<const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>(
         &mut self,
         node: &Node<P, MEMBERS, SESSIONS, PENDING>,
     ) {
         let client = self.client.client_mut();
-        let Some((session, _)) = client.command_id().filter(|_| client.is_idle()) else { return };
-        let is_evicted =
-            node.raft.applied().0 >= session.0 && node.sessions.client(session).is_none();
-        if is_evicted || client.session_epoch() != Some(node.raft.hard_state().epoch) {
+        let is_ended = client.session_epoch().is_some_and(|it| it != node.raft.hard_state().epoch);
+        if is_ended && client.is_idle() {
             client.drop_session();
         }
     }

@@ -12,6 +12,8 @@ use crate::wire::writer::Writer;
 const PLAIN: u8 = 0;
 const OPEN: u8 = 1;
 const SESSION: u8 = 2;
+#[cfg(feature = "alloc")]
+const OPEN_WITH: u8 = 3;
 
 /// The maximum size of the tag, session id and sequence number before a command.
 pub(super) const SESSION_BYTES_MAX: usize = 1 + 2 * varint::MAX_BYTES;
@@ -23,6 +25,9 @@ pub enum Content<'a> {
     Plain(&'a [u8]),
     /// Opens a session for a client. The number is the limit on sessions.
     Open(ClientId, u64),
+    /// Opens a session of any kind. It has no effect while the cluster has only plain sessions.
+    #[cfg(feature = "alloc")]
+    OpenWith(Opening),
     /// A session's command, which takes effect once.
     Session {
         /// The session.
@@ -32,6 +37,20 @@ pub enum Content<'a> {
         /// The encoded command.
         command: &'a [u8],
     },
+}
+
+/// The opening of a session, in a cluster that has wide ones.
+#[cfg(feature = "alloc")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
+pub struct Opening {
+    /// Who asks for it.
+    pub client: ClientId,
+    /// The limit on sessions.
+    pub most: u64,
+    /// What it asks for.
+    pub kind: crate::lanes::SessionKind,
+    /// Sessions whose clients have ended, or zero. Two per opening catch up with any backlog.
+    pub closed: [SessionId; 2],
 }
 
 impl<'a> Content<'a> {
@@ -47,6 +66,8 @@ impl<'a> Content<'a> {
                 let is_whole = rest.is_empty() && most > 0;
                 is_whole.then_some(Self::Open(ClientId(u64::from_le_bytes(*client)), most))
             }
+            #[cfg(feature = "alloc")]
+            OPEN_WITH => read_whole(rest).filter(|it: &Opening| it.most > 0).map(Self::OpenWith),
             SESSION => {
                 let (session, rest) = varint::read_u64(rest)?;
                 let (sequence, command) = varint::read_u64(rest)?;
@@ -69,6 +90,8 @@ impl<'a> Content<'a> {
                 writer.put(&client.0.to_le_bytes())?;
                 writer.varint(*most)?;
             }
+            #[cfg(feature = "alloc")]
+            Self::OpenWith(opening) => writer.postcard(&(OPEN_WITH, opening))?,
             Self::Session { session, sequence, command } => {
                 writer.byte(SESSION)?;
                 writer.varint(session.0)?;

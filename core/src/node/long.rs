@@ -23,12 +23,12 @@ use crate::storage::Storage;
 use crate::types::{ClientId, EntryId, Index, SessionId, Term};
 use crate::varint;
 use gate::Gate;
-use parts::{PART_OVERHEAD, Piece};
+use parts::PART_OVERHEAD;
 use signals::Signals;
 
 pub use gate::LongReadiness;
-pub use parts::LONG_LEVEL;
-pub(super) use parts::{LongState, apply, is_piece, is_trim};
+pub use parts::{LONG_LEVEL, session_switch};
+pub(super) use parts::{LongState, Piece, apply, is_level_free, is_piece, is_trim};
 
 /// The limits of a node that [allows long commands](Node::allow_long_commands).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -105,7 +105,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     ///
     /// It has no effect if the state machine itself uses level [`LONG_LEVEL`].
     pub fn allow_long_commands(&mut self, limits: LongLimits) {
-        if parts::is_level_free(&self.machine) {
+        if is_level_free(&self.machine) {
             self.long.limits = limits;
             self.raft.mark_long_commands();
         }
@@ -129,16 +129,16 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.sessions.client(session).is_some()
     }
 
-    /// Whether this is the session's latest command, and is known to be in the log. A command that
-    /// is proposed next is then applied after it.
+    /// Whether this command is known to be in the log, or can no longer take effect. A command that
+    /// is proposed next is then not applied before it.
     #[must_use]
     pub(crate) fn has_proposed(&self, session: SessionId, sequence: u64) -> bool {
         let is_alive = |entry: EntryId| self.raft.term_at(entry.index) == Some(entry.term);
-        let client = self.sessions.client(session);
+        let client = self.sessions.sender(session, sequence);
         client
             .and_then(|client| self.pending.entry_of(client, (session, sequence)))
             .is_some_and(is_alive)
-            || self.sessions.sequence(session) == Some(sequence)
+            || self.sessions.has_passed(session, sequence)
     }
 
     /// Handles the retry of a command without its bytes, which need not be sent again if the node
@@ -239,7 +239,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             self.long.parts_proposed = self.long.parts_proposed.wrapping_add(1);
             run.proposed = run.proposed.saturating_add(bytes.len());
             if run.proposed >= run.bytes.len() {
-                let client = self.sessions.client(run.session);
+                let client = self.sessions.sender(run.session, run.sequence);
                 self.pending.move_entry(client, (run.session, run.sequence), entry);
                 return true;
             }

@@ -411,7 +411,6 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
             }
             (Work::Entry(..), Effect::Opened(session, _)) => Some(Work::Opened(*session)),
             (Work::Entry(..), Effect::Expired) => Some(Work::Expired),
-            (Work::Entry(..), Effect::Superseded) => Some(Work::Unknown),
             (Work::Entry(..), Effect::None) => Some(Work::Refused(Refusal::Malformed)),
             _ => None,
         };

@@ -85,6 +85,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             Work::Members => return self.write_members(requester, buffer),
             Work::Admin(answer) => Answer::Admin(*answer),
             Work::Peers(first) => return self.write_peers(requester, *first, buffer),
+            #[cfg(feature = "alloc")]
+            Work::Opened(session) if self.sessions.wide.contains(*session) => {
+                Answer::OpenedWide(*session)
+            }
             Work::Opened(session) => Answer::Opened(*session),
             Work::NotLeader(leader) => Answer::NotLeader(*leader),
             Work::Busy => Answer::Busy,

@@ -2,13 +2,14 @@
 
 use super::command::{Content, SESSION_BYTES_MAX};
 use super::pending::{Requester, Work};
+use super::sessions::Admission;
 use super::{Node, Platform};
 use crate::encode::read_whole;
 use crate::machine::StateMachine;
 use crate::message::{Admin, Refusal, Want};
 use crate::raft::{ClientRequest, ProposeError, ReadError};
 use crate::status::{RoleName, count};
-use crate::types::{EntryId, Epoch, Index, SessionId};
+use crate::types::{ClientId, EntryId, Epoch, Index, SessionId};
 use crate::wire::PaddingHint;
 
 impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
@@ -53,10 +54,14 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 self.on_command(epoch, session, sequence, command)
             }
             Want::Query { query } => self.on_query(request.route.epoch, query),
-            Want::Status => {
-                let hint = PaddingHint::read(request.request.padding);
-                Work::Status { with_details: hint == PaddingHint::More }
-            }
+            Want::Status => match PaddingHint::read(request.request.padding) {
+                PaddingHint::Check { session, wants_wide } => {
+                    self.on_check(requester.client, session, wants_wide)
+                }
+                #[cfg(feature = "alloc")]
+                PaddingHint::Close(session) => return self.on_close(requester.client, session),
+                hint => Work::Status { with_details: hint == PaddingHint::More },
+            },
             Want::Peers { first } => Work::Peers(first),
             Want::Admin(_) => return,
         };
@@ -84,15 +89,38 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 
     fn on_open(&mut self, requester: &Requester<P::Address>, padding: &[u8]) -> Work<P> {
+        let hint = PaddingHint::read(padding);
         #[cfg(feature = "alloc")]
-        if let Err(error) = self.protect_sessions() {
-            return self.proposed(Err(error), None);
-        }
-        let most = u64::try_from(self.sessions.max_len()).unwrap_or(u64::MAX);
-        let content = Content::Open(requester.client, most);
-        let is_exempt = || PaddingHint::read(padding) == PaddingHint::WithoutCopies;
+        let content = self.opening(requester.client, hint.session_kind());
+        #[cfg(not(feature = "alloc"))]
+        let content = Content::Open(
+            requester.client,
+            u64::try_from(self.sessions.max_len()).unwrap_or(u64::MAX),
+        );
+        let is_exempt = || matches!(hint, PaddingHint::Open { without_copies: true, .. });
         let proposed = self.propose_request(1, content, is_exempt);
+        #[cfg(feature = "alloc")]
+        if proposed.is_ok() {
+            self.on_opening(&content);
+        }
         self.proposed(proposed, None)
+    }
+
+    /// Tells a client that was idle whether to keep its session. Either answer is safe.
+    #[cfg_attr(not(feature = "alloc"), expect(unused_variables, reason = "there are no lanes"))]
+    fn on_check(&self, client: ClientId, session: SessionId, wants_wide: bool) -> Work<P> {
+        if self.raft.role() != RoleName::Leader {
+            return Work::NotLeader(self.raft.leader());
+        }
+        let is_safe = self.sessions.is_safe(session, client);
+        #[cfg(feature = "alloc")]
+        let is_safe = is_safe
+            && (!wants_wide || self.sessions.wide.contains(session) || !self.has_wide_sessions());
+        match self.raft.settled_term() {
+            None => Work::Busy,
+            Some(_) if is_safe => Work::Opened(session),
+            Some(_) => Work::Expired,
+        }
     }
 
     fn on_command(
@@ -106,12 +134,16 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             return self.on_other_epoch();
         }
         // Whether the session is still open is decided when the command is applied.
-        if let Some(Some((entry, response))) = self.sessions.peek(session, sequence) {
-            count(&mut self.raft.counters_mut().duplicates);
-            return match self.raft.may_repeat_result() {
-                true => Work::Applied(entry, response),
-                false => Work::NotLeader(self.raft.leader()),
-            };
+        match self.sessions.peek(session, sequence) {
+            Some(Admission::Before(entry, response)) => {
+                count(&mut self.raft.counters_mut().duplicates);
+                return match self.raft.may_repeat_result() {
+                    true => Work::Applied(entry, response),
+                    false => Work::NotLeader(self.raft.leader()),
+                };
+            }
+            Some(Admission::Unknown) => return Work::Expired,
+            Some(Admission::New(_)) | None => {}
         }
         #[cfg(feature = "alloc")]
         if let Some(work) = self.running(session, sequence) {

@@ -3,6 +3,11 @@
 //! The table is part of the replicated state. It depends only on the log, so it is identical on
 //! every node, and snapshots include it.
 
+#[cfg(feature = "alloc")]
+mod wide;
+
+use core::cmp::Ordering;
+
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::apply::TooFewSessions;
@@ -11,6 +16,8 @@ use crate::encode::encode_into;
 use crate::machine::{BadSnapshot, Full, Sink, Source};
 use crate::take::take;
 use crate::types::{ClientId, EntryId, Index, SessionId};
+#[cfg(feature = "alloc")]
+pub(super) use wide::WideSessions;
 
 /// The open sessions, by ascending id, which is the index of the entry that opened each.
 #[derive(Clone, Debug)]
@@ -20,25 +27,31 @@ pub(super) struct Sessions<R, const CAPACITY: usize> {
     max_len: usize,
     #[cfg(feature = "alloc")]
     pub(super) long: super::long::LongState,
+    #[cfg(feature = "alloc")]
+    pub(super) wide: WideSessions<R>,
     /// The limit in the last entry that opened a session here. Snapshots do not include it.
     #[cfg(feature = "alloc")]
     pub(super) last_limit: Option<usize>,
+    /// The last entry before which a smaller member might have lacked room. Snapshots do not include
+    /// it either.
+    #[cfg(feature = "alloc")]
+    pub(super) shrunk_at: Index,
 }
 
 /// One session.
 #[derive(Clone, Debug)]
-pub(super) struct Session<R> {
+struct Session<R> {
     id: SessionId,
     client: ClientId,
     /// The entry of its last command, or the one that opened it. The least recently used session is
     /// evicted first.
     used: Index,
-    /// Its last command, once there is one.
+    /// Its last command, once there is one. A wide session has those in its lanes.
     last: Option<Last<R>>,
 }
 
 #[derive(Clone, Debug)]
-struct Last<R> {
+pub(super) struct Last<R> {
     sequence: u64,
     entry: EntryId,
     response: R,
@@ -46,13 +59,11 @@ struct Last<R> {
 
 /// A session's verdict on a command.
 pub(super) enum Admission<'s, R> {
-    /// It is new: apply it.
-    New(&'s mut Session<R>),
+    /// It is new: apply it, and keep its response here.
+    New(&'s mut Option<Last<R>>),
     /// It already took effect, from this entry and with this response.
     Before(EntryId, R),
-    /// A later command has taken effect, so nobody is waiting for this one.
-    Superseded,
-    /// There is no such session.
+    /// Its session has ended or has forgotten it, so it is never applied.
     Unknown,
 }
 
@@ -65,7 +76,11 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
             #[cfg(feature = "alloc")]
             long: super::long::LongState::default(),
             #[cfg(feature = "alloc")]
+            wide: WideSessions::NONE,
+            #[cfg(feature = "alloc")]
             last_limit: None,
+            #[cfg(feature = "alloc")]
+            shrunk_at: Index::ZERO,
         }
     }
 
@@ -96,15 +111,32 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
         client: ClientId,
         most: u64,
     ) -> Result<(SessionId, usize), TooFewSessions> {
-        let unused = |session: &&mut Session<R>| session.client == client && session.last.is_none();
+        let unused = |session: &&mut Session<R>| {
+            let is_unused = session.client == client && session.last.is_none();
+            #[cfg(feature = "alloc")]
+            let is_unused = is_unused && !self.wide.contains(session.id);
+            is_unused
+        };
         if let Some(session) = self.open.iter_mut().find(unused) {
             session.used = at;
             return Ok((session.id, 0));
         }
+        self.add(at, client, most)
+    }
+
+    fn add(
+        &mut self,
+        at: Index,
+        client: ClientId,
+        most: u64,
+    ) -> Result<(SessionId, usize), TooFewSessions> {
         let bound = usize::try_from(most).unwrap_or(usize::MAX);
         #[cfg(feature = "alloc")]
         {
             self.last_limit = Some(bound);
+            if self.open.len() > bound {
+                self.shrunk_at = at;
+            }
         }
         if self.open.is_full() && bound > CAPACITY {
             return Err(TooFewSessions { needed: most });
@@ -119,16 +151,27 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
         Ok((id, evicted))
     }
 
-    /// Closes the least recently used session.
     fn evict_oldest(&mut self) {
-        let used = |(_, session): &(usize, &Session<R>)| session.used;
-        let silent = self.open.iter().enumerate().min_by_key(used);
-        let silent = silent.map_or(0, |(place, _)| place);
-        self.close(silent);
+        if let Some(oldest) = self.open.iter().min_by_key(|session| self.rank(session)) {
+            self.close(oldest.id);
+        }
     }
 
-    /// Removes the session at this index, shifting the later ones down.
-    fn close(&mut self, place: usize) {
+    /// The session with the lowest rank is evicted first.
+    #[cfg_attr(not(feature = "alloc"), expect(clippy::unused_self, reason = "none is pinned"))]
+    fn rank(&self, session: &Session<R>) -> Index {
+        #[cfg(feature = "alloc")]
+        if self.wide.is_pinned(session.id) {
+            return Index(u64::MAX);
+        }
+        session.used
+    }
+
+    /// Removes a session, shifting the later ones down.
+    fn close(&mut self, id: SessionId) {
+        let Some(place) = self.position_of(id) else { return };
+        #[cfg(feature = "alloc")]
+        self.wide.remove(id);
         let mut behind = self.open.get_mut(place..).unwrap_or_default();
         while let [first, rest @ ..] = behind {
             if let [second, ..] = rest {
@@ -141,33 +184,62 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
 
     /// Decides how to handle a session's command at entry `at`.
     pub(super) fn begin(&mut self, id: SessionId, sequence: u64, at: Index) -> Admission<'_, R> {
-        let Some(session) = self.find_mut(id) else { return Admission::Unknown };
-        session.used = at;
-        match &session.last {
-            Some(last) if last.sequence == sequence => {
-                Admission::Before(last.entry, last.response.clone())
-            }
-            Some(last) if last.sequence > sequence => Admission::Superseded,
-            Some(_) | None => Admission::New(session),
+        #[cfg(feature = "alloc")]
+        if self.wide.contains(id) && self.wide.lane(id, sequence).is_none() {
+            self.add_lane(id, sequence);
         }
+        let place = self.position_of(id);
+        let Some(session) = place.and_then(|place| self.open.get_mut(place)) else {
+            return Admission::Unknown;
+        };
+        session.used = at;
+        #[cfg(feature = "alloc")]
+        if self.wide.contains(id) {
+            let lane = self.wide.lane_mut(id, sequence).filter(|lane| sequence > lane.forgotten);
+            return lane.map_or(Admission::Unknown, |lane| admit(&mut lane.last, sequence));
+        }
+        admit(&mut session.last, sequence)
     }
 
-    /// `None` if the session is not open; otherwise the stored response, if this command has taken
-    /// effect.
-    pub(super) fn peek(&self, id: SessionId, sequence: u64) -> Option<Option<(EntryId, R)>> {
-        let last = self.open.get(self.position_of(id)?)?.last.as_ref();
-        let last = last.filter(|last| last.sequence == sequence);
-        Some(last.map(|last| (last.entry, last.response.clone())))
+    /// What is known of a command, if it is not new.
+    pub(super) fn peek(&self, id: SessionId, sequence: u64) -> Option<Admission<'_, R>> {
+        #[cfg(feature = "alloc")]
+        if let Some(lane) = self.wide.lane(id, sequence) {
+            let is_forgotten = sequence <= lane.forgotten;
+            return if is_forgotten {
+                Some(Admission::Unknown)
+            } else {
+                lane.last.as_ref()?.judge(sequence)
+            };
+        }
+        self.open.get(self.position_of(id)?)?.last.as_ref()?.judge(sequence)
+    }
+
+    /// Whether a client can count on its session for the next command: it is open, and the next few
+    /// sessions would not evict it.
+    pub(super) fn is_safe(&self, id: SessionId, client: ClientId) -> bool {
+        let found = self.position_of(id).and_then(|place| self.open.get(place));
+        let Some(own) = found.filter(|session| session.client == client) else { return false };
+        let rank = self.rank(own);
+        let older = self.open.iter().filter(|other| self.rank(other) < rank).count();
+        let free = self.max_len.saturating_sub(self.open.len());
+        free.saturating_add(older) >= self.max_len / 8
+    }
+
+    /// The id under which the session's client sends this command. Its opening has sequence zero.
+    #[cfg_attr(not(feature = "alloc"), expect(unused_variables, reason = "there are no lanes"))]
+    pub(super) fn sender(&self, id: SessionId, sequence: u64) -> Option<ClientId> {
+        let client = self.client(id)?;
+        #[cfg(feature = "alloc")]
+        if sequence != 0 && self.wide.contains(id) {
+            return Some(crate::lanes::lane_client(client, crate::lanes::lane_of(sequence)));
+        }
+        Some(client)
     }
 
     /// The session's client, if it is open.
     pub(super) fn client(&self, id: SessionId) -> Option<ClientId> {
         self.open.get(self.position_of(id)?).map(|session| session.client)
-    }
-
-    fn find_mut(&mut self, id: SessionId) -> Option<&mut Session<R>> {
-        let place = self.position_of(id)?;
-        self.open.get_mut(place)
     }
 
     fn position_of(&self, id: SessionId) -> Option<usize> {
@@ -183,51 +255,74 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
             open: Table::new(),
             max_len: self.max_len,
             long: self.long.clone(),
+            wide: self.wide.without_responses(),
             last_limit: self.last_limit,
+            shrunk_at: self.shrunk_at,
         };
         for &Session { id, client, used, ref last } in self.open.iter() {
-            let last = last.as_ref().map(|&Last { sequence, entry, .. }| Last {
-                sequence,
-                entry,
-                response: (),
-            });
+            let last = last.as_ref().map(Last::without_response);
             // Cannot fail: both tables have the same capacity.
             let _room = copy.open.push(Session { id, client, used, last });
         }
         copy
     }
 
-    /// The open sessions, by ascending id.
-    pub(super) fn iter(&self) -> impl Iterator<Item = super::OpenSession> {
-        self.open.iter().map(|&Session { id, client, used, .. }| super::OpenSession {
-            id,
-            client,
-            used,
-        })
+    /// Whether this command has taken effect, or a later one has taken its place.
+    pub(super) fn has_passed(&self, id: SessionId, sequence: u64) -> bool {
+        let reaches =
+            |last: &Option<Last<R>>| last.as_ref().is_some_and(|it| it.sequence >= sequence);
+        match self.wide.lane(id, sequence) {
+            Some(lane) => lane.forgotten >= sequence || reaches(&lane.last),
+            None => self
+                .position_of(id)
+                .and_then(|at| self.open.get(at))
+                .is_some_and(|it| reaches(&it.last)),
+        }
     }
 
-    /// The sequence number of the session's retained response.
-    pub(super) fn sequence(&self, id: SessionId) -> Option<u64> {
-        self.open.get(self.position_of(id)?)?.last.as_ref().map(|last| last.sequence)
+    /// The retained responses, each with its entry's index, its session and its sequence number.
+    pub(super) fn responses(&self) -> impl Iterator<Item = (Index, (SessionId, u64), &R)> {
+        let plain = self.open.iter().filter_map(|it| Some((it.id, it.last.as_ref()?)));
+        let all = plain.chain(self.wide.responses());
+        all.map(|(id, last)| (last.entry.index, (id, last.sequence), &last.response))
     }
 
-    /// The retained responses, each with its entry's index and its session.
-    pub(super) fn responses(&self) -> impl Iterator<Item = (Index, SessionId, &R)> {
-        self.open.iter().filter_map(|session| {
-            session.last.as_ref().map(|last| (last.entry.index, session.id, &last.response))
-        })
-    }
-
-    /// Drops a session's response, and returns its sequence number.
-    pub(super) fn drop_response(&mut self, id: SessionId) -> Option<u64> {
-        self.find_mut(id)?.last.take().map(|last| last.sequence)
+    /// Drops a command's response. Returns whether its session is a plain one, whose row then no
+    /// longer tells that the command was applied.
+    pub(super) fn drop_response(&mut self, (id, sequence): (SessionId, u64)) -> bool {
+        if let Some(lane) = self.wide.lane_mut(id, sequence) {
+            (lane.last, lane.forgotten) = (None, sequence);
+            return false;
+        }
+        let place = self.position_of(id);
+        place.and_then(|place| self.open.get_mut(place)?.last.take()).is_some()
     }
 }
 
-impl<R> Session<R> {
-    /// Stores the response to the session's latest command.
-    pub(super) fn finish(&mut self, sequence: u64, entry: EntryId, response: R) {
-        self.last = Some(Last { sequence, entry, response });
+fn admit<R: Clone>(last: &mut Option<Last<R>>, sequence: u64) -> Admission<'_, R> {
+    last.as_ref().and_then(|last| last.judge(sequence)).unwrap_or(Admission::New(last))
+}
+
+impl<R> Last<R> {
+    pub(super) const fn new(sequence: u64, entry: EntryId, response: R) -> Self {
+        Self { sequence, entry, response }
+    }
+
+    /// The verdict on a command that is not later than this one.
+    fn judge<'s>(&self, sequence: u64) -> Option<Admission<'s, R>>
+    where
+        R: Clone,
+    {
+        match sequence.cmp(&self.sequence) {
+            Ordering::Less => Some(Admission::Unknown),
+            Ordering::Equal => Some(Admission::Before(self.entry, self.response.clone())),
+            Ordering::Greater => None,
+        }
+    }
+
+    #[cfg(feature = "alloc")]
+    const fn without_response(&self) -> Last<()> {
+        Last::new(self.sequence, self.entry, ())
     }
 }
 

@@ -102,6 +102,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             pending: PendingTable::new(),
             #[cfg(feature = "alloc")]
             long: super::long::Long::default(),
+            #[cfg(feature = "alloc")]
+            switch: super::switch::Switch::default(),
             founder: None,
             reply_number: 0,
             has_stopped: false,

@@ -11,9 +11,12 @@ use crate::types::Index;
 const PLAIN: u8 = 1;
 /// The format byte above level 1, where level, time and index come first.
 const LEVELED: u8 = 2;
-/// The format byte of the state of long commands, which precedes all else once they are used.
+/// The format byte of the state of long commands, which precedes those once they are used.
 #[cfg(feature = "alloc")]
 const LONG: u8 = 3;
+/// The format byte of wide sessions, which precede even that.
+#[cfg(feature = "alloc")]
+const WIDE: u8 = 4;
 
 /// Writes the state. At level 1 the bytes are the same as the first version's.
 pub(super) fn write<K: Sink, F: StateMachine, const SESSIONS: usize>(
@@ -24,6 +27,11 @@ pub(super) fn write<K: Sink, F: StateMachine, const SESSIONS: usize>(
 where
     F::Response: Clone + Serialize + DeserializeOwned,
 {
+    #[cfg(feature = "alloc")]
+    if sessions.wide.is_on() {
+        sink.write(&[WIDE])?;
+        sessions.wide.snapshot(sink)?;
+    }
     #[cfg(feature = "alloc")]
     if sessions.long.is_used() {
         sink.write(&[LONG])?;
@@ -64,6 +72,11 @@ where
     let mut version = byte(source)?;
     #[cfg(feature = "alloc")]
     {
+        sessions.wide = super::sessions::WideSessions::NONE;
+        if version == WIDE {
+            sessions.wide = super::sessions::WideSessions::restore(source)?;
+            version = byte(source)?;
+        }
         sessions.long = super::long::LongState::default();
         if version == LONG {
             sessions.long = super::long::LongState::restore(source)?;

@@ -154,6 +154,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 read_whole::<<P::Machine as StateMachine>::Command<'_>>(command).is_some()
             }
             Some(Content::Open(..)) => true,
+            #[cfg(feature = "alloc")]
+            Some(Content::OpenWith(_)) => true,
             // An entry that only advances time.
             None => entry.level > 1 && entry.content().is_empty(),
         }

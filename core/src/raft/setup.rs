@@ -175,6 +175,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             is_machine_behind: false,
             #[cfg(feature = "alloc")]
             approval: None,
+            #[cfg(feature = "alloc")]
+            bars_small_members: false,
+            #[cfg(feature = "alloc")]
+            is_small_member_waiting: false,
             now: Ticks(0),
             last_reading: LastReading::default(),
             wake_at: Ticks(0),

@@ -146,6 +146,8 @@ fn write_signal(signal: Signal, writer: &mut Writer<'_>) -> Option<()> {
         Signal::LongQuestion => (2, None),
         Signal::LongAnswer => (3, None),
         Signal::CommitRequest => (4, None),
+        Signal::WideQuestion => (5, None),
+        Signal::WideAnswer => (6, None),
     };
     writer.byte(code)?;
     level.map_or(Some(()), |level| writer.byte(level))
@@ -365,6 +367,8 @@ const fn read_signal(body: &[u8]) -> Option<Signal> {
         [2] => Signal::LongQuestion,
         [3] => Signal::LongAnswer,
         [4] => Signal::CommitRequest,
+        [5] => Signal::WideQuestion,
+        [6] => Signal::WideAnswer,
         _ => return None,
     })
 }

@@ -31,6 +31,7 @@ fn read_admin(reader: &mut Reader<'_>) -> Option<Admin> {
         1 => Admin::Transfer(reader.optional_id()?),
         2 => Admin::Members,
         3 => Admin::FoundAlone(Epoch(reader.fixed()?)),
+        4 => Admin::Upgrade,
         _ => return None,
     })
 }

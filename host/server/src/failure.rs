@@ -3,6 +3,7 @@
 pub mod refusals;
 
 use std::fmt;
+use std::sync::Arc;
 
 use coracle::{EntryId, Fate, Outcome, Refusal, StartError};
 use serde::de::DeserializeOwned;
@@ -22,6 +23,15 @@ pub struct Why {
     reason: Reason,
     message: String,
     effect: Option<Effect>,
+    retry: Option<Arc<Retry>>,
+}
+
+/// What it takes to send a command again in its session.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Retry {
+    pub ticket: Vec<u8>,
+    /// The command, if it is too long for the ticket.
+    pub long: Option<Vec<u8>>,
 }
 
 /// What caused a [`Failure`]. Whether the operation may have taken effect is told by the failure itself.
@@ -74,11 +84,23 @@ impl Failure {
         why.reason
     }
 
+    /// Whether `retry` of a handle or a [`Remote`](crate::Remote) can find out what became of the
+    /// command, without applying it twice.
+    #[must_use]
+    pub const fn can_retry(&self) -> bool {
+        matches!(self, Self::Unknown(Why { retry: Some(_), .. }))
+    }
+
+    pub(crate) fn retry(&self) -> Option<&Retry> {
+        let Self::Unknown(why) = self else { return None };
+        why.retry.as_deref()
+    }
+
     /// Restates the failure for a request that has no visible effect by itself, so that nothing has
     /// happened whatever became of it.
     #[must_use]
     pub fn without_effect(self) -> Self {
-        Self::Refused(Why { effect: None, ..self.into() })
+        Self::Refused(Why { effect: None, retry: None, ..self.into() })
     }
 
     /// The exit status of a command that failed: 1, or 3 if its outcome is unknown.
@@ -100,7 +122,13 @@ impl Failure {
 impl Reason {
     /// A cause with this reason and this message.
     pub fn because(self, message: impl fmt::Display) -> Why {
-        Why { reason: self, message: message.to_string(), effect: None }
+        Why { reason: self, message: message.to_string(), effect: None, retry: None }
+    }
+}
+
+impl Why {
+    pub(crate) fn with_retry(self, retry: Option<Retry>) -> Self {
+        Self { retry: retry.map(Arc::new), ..self }
     }
 }
 
@@ -113,7 +141,7 @@ impl From<Failure> for Why {
 /// Its reason is [`Reason::Other`].
 impl From<String> for Why {
     fn from(message: String) -> Self {
-        Self { reason: Reason::Other, message, effect: None }
+        Self { reason: Reason::Other, message, effect: None, retry: None }
     }
 }
 

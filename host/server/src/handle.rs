@@ -5,7 +5,7 @@ pub mod leadership;
 pub mod pending;
 pub mod request;
 pub mod submission;
-mod submitted;
+pub mod submitted;
 pub mod view;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -121,11 +121,27 @@ impl<M: ThreadMachine> Handle<M> {
     /// exceptions are a command that has timed out, which may take effect later, and a leader that is a
     /// board.
     pub fn begin_command(&self, command: &M::Command<'_>) -> Pending<M::Response> {
+        let submission =
+            submitted::encode::<M>(command).map(|it| Submission::of(Kind::Ordered, it));
+        self.begin(submission, M::level_of(command))
+    }
+
+    /// Sends the command that has ended in this failure again, and returns its response. It takes effect
+    /// once, however often and at whichever member it is retried. Unless the failure
+    /// [can be retried](Failure::can_retry), it is returned as it is.
+    pub fn retry(&self, failure: &Failure) -> Pending<M::Response> {
+        self.begin(Submission::retry(failure), Some(1))
+    }
+
+    fn begin(
+        &self,
+        submission: Result<Submission, Failure>,
+        level: Option<u8>,
+    ) -> Pending<M::Response> {
         let (promise, pending) = self.pending(Failure::Unknown);
-        let level = M::level_of(command);
-        match submitted::encode::<M>(command) {
-            Ok(bytes) => self.ask(Request::Submit(
-                Submission::of(Kind::Ordered, bytes),
+        match submission {
+            Ok(submission) => self.ask(Request::Submit(
+                submission,
                 Box::new(move |ending| promise.keep(submitted::response(ending, level))),
             )),
             Err(failure) => promise.keep(Err(failure)),

@@ -127,6 +127,7 @@ mod settings;
 mod shell;
 pub mod snapshot;
 mod storage;
+mod stream;
 mod survivor;
 mod text;
 mod transfer;

@@ -44,6 +44,7 @@ use crate::keys::sealing::Addressee;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{HostNode, ThreadMachine};
 use crate::settings::{Settings, Start};
+use crate::stream::Streams;
 use crate::text::entries::Describe;
 use crate::worker::Worker;
 pub(crate) use contacts::Contacts;
@@ -61,9 +62,10 @@ use maintenance::moving::Moving;
 use node_clock::NodeClock;
 use port::Port;
 use reorder::Reorder;
-use requests::commands::Commands;
+pub(crate) use requests::commands::{Commands, MAX_IN_FLIGHT};
 use requests::downloads::Downloads;
 use requests::forward::Forwarder;
+use requests::opener::Opener;
 use requests::reads::Reads;
 pub(crate) use requests::uploads::Held;
 use requests::uploads::Uploads;
@@ -94,6 +96,8 @@ pub struct Member<M: ThreadMachine> {
     contacts: Contacts,
     forwarder: Forwarder,
     commands: Commands,
+    opener: Opener,
+    streams: Streams,
     reads: Reads<M>,
     reorder: Reorder,
     uploads: Uploads,
@@ -169,12 +173,9 @@ impl<M: ThreadMachine> Member<M> {
             outgoing: vec![0; usize::from(DATAGRAM_BYTES) + settings.command_bytes].into(),
             contacts: Contacts::new(&roster, &settings, &inquiries),
             forwarder: Forwarder::new(),
-            commands: Commands::new(
-                roster.listen,
-                patience,
-                settings.tables,
-                ChaCha8Rng::from_rng(&mut random),
-            ),
+            commands: Commands::new(roster.listen, patience, ChaCha8Rng::from_rng(&mut random)),
+            opener: Opener::new(settings.tables),
+            streams: Streams::default(),
             reads: Reads::new(patience),
             reorder: Reorder::default(),
             uploads: Uploads::new(settings.command_bytes, random.next_u32()),
@@ -276,7 +277,7 @@ impl<M: ThreadMachine> Member<M> {
     /// When the storage has failed.
     pub fn tell_time(&mut self, now: Ticks) -> io::Result<()> {
         self.set_time(now);
-        self.commands.tell_time(now, self.node.raft().applied(), self.node.raft().leader());
+        self.commands.tell_time(now);
         self.reads.tell_time(now, &self.node);
         let News { durable, saved, .. } = self.node.storage_mut().take_news()?;
         if let Some(receipt) = durable {
@@ -560,10 +561,15 @@ impl<M: ThreadMachine> Member<M> {
         }
         let node = self.node.next_timeout().map(|timeout| self.now.plus(timeout));
         let leaving = self.leaving.as_ref().and_then(Leaving::deadline);
-        let asked = if self.commands.is_idle() { None } else { self.commands.deadline() };
+        let asked = if self.commands.is_idle() { None } else { self.commands_deadline() };
         let others =
             [self.waiting.deadline(), self.reads.deadline(), leaving, Some(self.maintenance_due)];
         node.into_iter().chain(asked).chain(others.into_iter().flatten()).min()
+    }
+
+    fn commands_deadline(&self) -> Option<Ticks> {
+        let opening = self.commands.wants_session().then(|| self.opener.deadline());
+        self.commands.deadline().into_iter().chain(opening).min()
     }
 
     /// Logs what has changed. It has no effect on the protocol.

@@ -13,6 +13,7 @@ mod operator;
 mod reading;
 mod refusals;
 mod reports;
+mod serving;
 mod survey;
 mod transport;
 mod udp;
@@ -44,6 +45,7 @@ use udp::Udp;
 
 pub use courier::{Courier, Delivery};
 pub use epochs::InEpoch;
+pub(crate) use serving::Job;
 pub use transport::Transport;
 
 /// A blocking client of a cluster. It runs one operation at a time, each within a time limit.
@@ -183,13 +185,13 @@ impl Session {
         let long = self.client.long_command().map(<[u8]>::to_vec);
         let ticket = self.client.ticket(Some(&[])).map(|ticket| (ticket, long));
         let inherited = ticket.or_else(|| self.inherited.clone());
-        let query_epoch = self.query_epoch;
-        let (limits, refusal_limit) = (self.limits, self.refusal_limit);
         let mut new = Self::with_transport(servers, self.link.keys(), self.link.transport.open()?)?;
         new.link.name.clone_from(&self.link.name);
         new.retry_delay = self.retry_delay;
         self.pass_members_to(&mut new.following);
-        Ok(Self { limits, refusal_limit, inherited, query_epoch, store: self.store, ..new })
+        (new.limits, new.refusal_limit, new.store) = (self.limits, self.refusal_limit, self.store);
+        (new.inherited, new.query_epoch) = (inherited, self.query_epoch);
+        Ok(new)
     }
 
     /// Reads the transport's [clock](Transport::now).
@@ -447,6 +449,15 @@ impl Session {
         take: impl FnOnce(Outcome<'_>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         self.drive(limit, Surveys::never(), take)
+    }
+}
+
+/// Tells the leader that its place in the table of sessions is free, unless an outcome is unknown.
+impl Drop for Session {
+    fn drop(&mut self) {
+        if let Some((to, length)) = self.client.close(&mut self.outgoing) {
+            self.link.send_held(to, &self.outgoing[..length]);
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use coracle::internal::NodeInternals;
 use coracle::{
     Address, Buffers, EntryId, Epoch, HardState, Lease, LongLimits, MIN_LOG_SLOTS, Memory as _,
     Node, NodeId, Options, SetupError, Slot, StateMachine, TableLimits, Ticks, Timing,
@@ -250,6 +251,7 @@ impl Settings {
             let responses = RESPONSE_BYTES.max(2 * self.command_bytes);
             node.allow_long_commands(LongLimits::new(self.command_bytes, responses));
         }
+        node.allow_wide_sessions();
         node
     }
 

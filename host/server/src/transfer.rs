@@ -19,6 +19,7 @@ use crate::datagram::seal::FastChecksum;
 use crate::limits::DATAGRAM_BYTES;
 
 pub use client::{LongClient, TooLong};
+pub use flight::BOUNDS;
 
 /// A session, and the sequence number of one of its commands.
 pub type CommandId = (SessionId, u64);
@@ -51,6 +52,11 @@ pub enum Step {
     Release {
         serial: u32,
     },
+    /// This many commands of a [stream](crate::stream) follow.
+    Bundle {
+        session: SessionId,
+        count: u8,
+    },
 }
 
 /// Announces a long request, or asks how far it has got.
@@ -79,6 +85,8 @@ pub enum TransferReply {
     Piece { serial: u32, index: u32, bytes: u32 },
     /// The member does not hold this transfer.
     Gone { serial: u32 },
+    /// A [receipt](crate::stream::Receipt), and any replies to the commands of that stream follow.
+    Bundle { missing: u64 },
 }
 
 impl<'a> Extension<'a> {
@@ -104,11 +112,23 @@ impl Step {
         bytes: &[u8],
         buffer: &'b mut [u8],
     ) -> Option<&'b [u8]> {
+        let length = if matches!(self, Self::Release { .. }) { 0 } else { FULL_BYTES };
+        self.write_padded(header, bytes, length, buffer)
+    }
+
+    /// Writes a request of at least `length` bytes.
+    pub fn write_padded<'b>(
+        self,
+        header: &Header,
+        bytes: &[u8],
+        length: usize,
+        buffer: &'b mut [u8],
+    ) -> Option<&'b [u8]> {
         let mut padding = [0; STEP_BYTES];
         let head = postcard::to_slice(&(STEP, self), &mut padding).ok()?.len();
         padding.get_mut(head..head + bytes.len())?.copy_from_slice(bytes);
-        let length = if matches!(self, Self::Release { .. }) { head } else { STEP_BYTES };
-        let request = Request { want: Want::Open, padding: &padding[..length] };
+        let length = length.saturating_sub(FULL_BYTES - STEP_BYTES).max(head + bytes.len());
+        let request = Request { want: Want::Open, padding: padding.get(..length)? };
         encode(header, &Message::Request(request), buffer)
     }
 }

@@ -3,12 +3,15 @@
 //! No text contains a user's keys or values.
 
 use coracle::internal::message::{
-    Answer, AppendOutcome, AppendReply, Chunk, ChunkOutcome, ChunkReply, Message, Reply, Signal,
-    Standing, VoteReply, VoteRequest, Want,
+    Answer, AppendOutcome, AppendReply, Chunk, ChunkOutcome, ChunkReply, Message, Reply, Request,
+    Signal, Standing, VoteReply, VoteRequest, Want,
 };
+use coracle::internal::wire;
 use coracle::{Admin, EntryId, Term};
 use coracle_disk::internal::walk;
 use serde::{Deserialize, Serialize};
+
+use crate::transfer::{Extension, Step};
 
 /// The kind of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -182,7 +185,7 @@ pub fn text(message: &Message<'_>) -> String {
         Message::Boot(members) => format!("proposal of a new cluster of {}", members.count()),
         Message::BootReply(reply) if reply.accepted => "new cluster accepted".to_owned(),
         Message::BootReply(_) => "new cluster refused".to_owned(),
-        Message::Request(request) => want(&request.want),
+        Message::Request(request) => want(request),
         Message::Reply(reply) => answer(reply),
     }
 }
@@ -264,9 +267,18 @@ fn standing(standing: &Standing) -> String {
     }
 }
 
-fn want(want: &Want<'_>) -> String {
-    match want {
-        Want::Open => "client opens a session".to_owned(),
+fn want(request: &Request<'_>) -> String {
+    match &request.want {
+        Want::Status if wire::concerns_session(request) => {
+            "client checks or closes its session".to_owned()
+        }
+        Want::Open => match Extension::read(request) {
+            Extension::Step(Step::Bundle { count, .. }, _) => {
+                format!("{count} of a client's commands")
+            }
+            Extension::Step(..) => "step of a long transfer".to_owned(),
+            Extension::None | Extension::Hints { .. } => "client opens a session".to_owned(),
+        },
         Want::Command { sequence, command, .. } => {
             format!("client's command number {sequence}, {}", bytes(command))
         }
@@ -276,6 +288,7 @@ fn want(want: &Want<'_>) -> String {
         Want::Admin(Admin::Transfer(Some(id))) => format!("operator wants node {id} to lead"),
         Want::Admin(Admin::Transfer(None)) => "operator wants another node to lead".to_owned(),
         Want::Admin(Admin::Members) => "operator asks for the members".to_owned(),
+        Want::Admin(Admin::Upgrade) => "operator switches to wide sessions".to_owned(),
         Want::Admin(Admin::FoundAlone(_)) => {
             "operator starts a new cluster from one survivor".to_owned()
         }
@@ -291,7 +304,7 @@ fn bytes(content: &[u8]) -> String {
 
 fn answer(reply: &Reply<'_>) -> String {
     match &reply.answer {
-        Answer::Opened(_) => "reply, session is open".to_owned(),
+        Answer::Opened(_) | Answer::OpenedWide(_) => "reply, session is open".to_owned(),
         Answer::Applied { entry: id, .. } => format!("reply, committed as {}", entry(*id)),
         Answer::Answered { index, .. } => format!("reply, read at index {index}"),
         Answer::Status(_) | Answer::Peers { .. } => "reply, status".to_owned(),
@@ -365,7 +378,7 @@ mod tests {
     fn a_users_value_is_in_no_text() {
         let command = b"s3cret";
         let want = Want::Command { session: coracle::SessionId(1), sequence: 2, command };
-        let request = Message::Request(coracle::internal::message::Request { want, padding: &[] });
+        let request = Message::Request(Request { want, padding: &[] });
         let answer = Answer::Applied { entry: id(7, 2), response: command };
         let reply = Message::Reply(Reply { echo: 1, from: NodeId(1), answer });
         assert_eq!(text(&request), "client's command number 2, 6 bytes");

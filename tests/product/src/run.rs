@@ -42,7 +42,7 @@ use coracle_world::{Outcome, Sim};
 use workload::history::History;
 use workload::ledger::{self, Gateway, Native};
 use workload::locks::Claim;
-use workload::{bulk, expiry, locks, registers};
+use workload::{bulk, bursts, expiry, locks, registers};
 
 pub use load::Load;
 
@@ -313,6 +313,7 @@ impl Run {
         let mut workloads: Vec<fn(&Self)> = vec![registers::work; self.pick(&[0, 0, 1, 2, 3])];
         if self.uses_versions() {
             workloads.extend(vec![registers::watch as fn(&Self); self.pick(&[0, 1])]);
+            workloads.extend(vec![bursts::work as fn(&Self); self.pick(&[0, 1, 2])]);
             workloads.extend(vec![locks::contend as fn(&Self); self.pick(&[0, 0, 2])]);
             workloads.extend(self.plan.has(Dimension::Expiry).then_some(expiry::work as fn(&Self)));
             if self.plan.has(Dimension::Bulk) {

@@ -63,6 +63,12 @@ impl Trio {
         self.run(SECOND)
     }
 
+    /// Runs a command, and returns at once, so that the next one need not check its session.
+    fn warm_up(&mut self, place: usize) {
+        self.members[place].command(&0, SECOND).unwrap();
+        assert_eq!(self.run(SECOND / 100), [ReplicaEvent::Done(1)]);
+    }
+
     fn run(&mut self, span: Duration) -> Vec<Outcome> {
         for _ in 0..span.as_millis() {
             self.now += Duration::from_millis(1);
@@ -105,6 +111,7 @@ impl Trio {
 #[test]
 fn a_command_on_a_member_that_is_cut_off_ends_at_its_deadline_and_is_not_sent_later() {
     let (mut trio, follower) = Trio::new();
+    trio.warm_up(follower);
     trio.cut = Some(follower);
     assert_eq!(trio.add(follower, 10), [ReplicaEvent::Unknown(Unanswered::Deadline)]);
     // By now it knows no leader, and sends nothing.
@@ -121,6 +128,7 @@ fn a_response_that_arrives_after_the_deadline_is_not_reported() {
         [(5, ReplicaEvent::Unknown(Unanswered::Deadline)), (6, ReplicaEvent::Done(3))]
     {
         let (mut trio, follower) = Trio::new();
+        trio.warm_up(follower);
         trio.members[follower].command(&2, Duration::from_millis(turns)).unwrap();
         assert_eq!(trio.members[follower].command(&2, SECOND), Err(StartError::Busy));
         assert_eq!(trio.run(SECOND), [outcome]);
@@ -151,6 +159,20 @@ fn a_member_whose_session_was_displaced_while_it_was_idle_gets_its_response() {
         assert_eq!(trio.add(other, 1), [ReplicaEvent::Done(sum)]);
     }
     assert_eq!(trio.add(idle, 1), [ReplicaEvent::Done(12)]);
+}
+
+#[test]
+fn a_member_that_slept_while_its_session_was_displaced_gets_its_response() {
+    let (mut trio, asleep) = Trio::new();
+    let other = (asleep + 1) % 3;
+    trio.cut = Some(asleep);
+    for sum in 2..12 {
+        trio.members[other] = trio.boot(other);
+        trio.run(SECOND);
+        assert_eq!(trio.add(other, 1), [ReplicaEvent::Done(sum)]);
+    }
+    trio.cut = None;
+    assert_eq!(trio.add(asleep, 1), [ReplicaEvent::Done(12)]);
 }
 
 #[test]

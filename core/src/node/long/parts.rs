@@ -16,8 +16,8 @@ use crate::types::{Index, SessionId, Term, Ticks};
 use crate::varint;
 use crate::wire::writer::Writer;
 
-/// The [level](Entry::level) of the entries that carry long commands. A node that cannot apply them
-/// stops, as it does at any level that it does not know.
+/// The [level](Entry::level) of the entries that carry long commands, or switch wide sessions on or
+/// off. A node that cannot apply them stops, as it does at any level that it does not know.
 pub const LONG_LEVEL: u8 = 62;
 
 /// The maximum size of a part without its bytes: a tag and two 35-bit varints.
@@ -28,7 +28,7 @@ const SHORT_RESPONSE_BYTES: usize = 1024;
 
 /// The data of an entry of `LONG_LEVEL`.
 #[derive(Clone, Copy)]
-pub(super) enum Piece<'a> {
+pub(in crate::node) enum Piece<'a> {
     Part {
         offset: usize,
         total: usize,
@@ -38,11 +38,14 @@ pub(super) enum Piece<'a> {
     Trim {
         budget: usize,
     },
+    /// Sets the limit on the lanes of all wide sessions. Zero ends those sessions.
+    Lanes(usize),
 }
 
 impl<'a> Piece<'a> {
     const PART: u8 = 0;
     const TRIM: u8 = 1;
+    const LANES: u8 = 2;
 
     fn read(data: &'a [u8]) -> Option<Self> {
         let size = |bytes| {
@@ -56,11 +59,12 @@ impl<'a> Piece<'a> {
                 size(rest).map(|(total, bytes)| Self::Part { offset: first, total, bytes })
             }
             Self::TRIM if rest.is_empty() => Some(Self::Trim { budget: first }),
+            Self::LANES if rest.is_empty() => Some(Self::Lanes(first)),
             _ => None,
         }
     }
 
-    pub(super) fn write(self, space: &mut [u8]) -> Option<usize> {
+    pub(in crate::node) fn write(self, space: &mut [u8]) -> Option<usize> {
         let mut writer = Writer::new(space);
         match self {
             Self::Part { offset, total, bytes } => {
@@ -68,6 +72,7 @@ impl<'a> Piece<'a> {
                 writer.put(bytes)?;
             }
             Self::Trim { budget } => writer.postcard(&(Self::TRIM, budget))?,
+            Self::Lanes(most) => writer.postcard(&(Self::LANES, most))?,
         }
         Some(writer.written())
     }
@@ -88,11 +93,20 @@ pub(super) fn write_head<'b>(
     buffer.get(..length)
 }
 
-pub(super) fn is_level_free<F: StateMachine>(machine: &F) -> bool {
+pub(in crate::node) fn is_level_free<F: StateMachine>(machine: &F) -> bool {
     machine.era().is_none_or(|era| era.known < LONG_LEVEL)
 }
 
-/// Whether this entry is a well-formed part of a long command, or a trim.
+/// If this entry switches wide sessions on or off, whether they are on afterwards.
+#[must_use]
+pub fn session_switch(entry: &Entry<'_>) -> Option<bool> {
+    match Piece::read(entry.data).filter(|_| entry.level == LONG_LEVEL)? {
+        Piece::Lanes(most) => Some(most > 0),
+        Piece::Part { .. } | Piece::Trim { .. } => None,
+    }
+}
+
+/// Whether this is a well-formed entry of `LONG_LEVEL`.
 pub(in crate::node) fn is_piece<F: StateMachine>(machine: &F, entry: &Entry<'_>) -> bool {
     entry.level == LONG_LEVEL && is_level_free(machine) && Piece::read(entry.data).is_some()
 }
@@ -105,7 +119,7 @@ pub(in crate::node) fn is_trim(entry: &Entry<'_>) -> bool {
 /// older versions can read them.
 #[derive(Clone, Debug, Default)]
 pub(in crate::node) struct LongState {
-    /// The last applied entry of `LONG_LEVEL`.
+    /// The last applied part or trim.
     last_index: Index,
     /// The parts applied so far, and their term. They are dropped in the next term.
     collected: Vec<u8>,
@@ -195,14 +209,14 @@ impl LongState {
     }
 
     /// Whether this entry repeats a command whose response was dropped.
-    fn is_forgotten(&mut self, entry: &Entry<'_>) -> Option<SessionId> {
+    fn is_forgotten(&mut self, entry: &Entry<'_>) -> Option<(SessionId, u64)> {
         self.forgotten.first()?;
         let Content::Session { session, sequence, .. } = Content::read(entry.content())? else {
             return None;
         };
         let place = self.forgotten.iter().position(|(id, _)| *id == session)?;
         if self.forgotten.get(place).is_some_and(|(_, last)| sequence <= *last) {
-            return Some(session);
+            return Some((session, sequence));
         }
         self.forgotten.swap_remove(place);
         None
@@ -221,10 +235,14 @@ pub(in crate::node) fn apply<F: StateMachine, const SESSIONS: usize>(
     if entry.level != LONG_LEVEL || !is_level_free(machine) {
         return apply_whole(entry, clock, machine, sessions);
     }
-    state.last_index = id.index;
     match Piece::read(entry.data).ok_or(CannotApply::Undecodable)? {
-        Piece::Trim { budget } => trim(sessions, budget),
+        Piece::Lanes(most) => sessions.limit_lanes(id.index, most),
+        Piece::Trim { budget } => {
+            state.last_index = id.index;
+            trim(sessions, budget);
+        }
         Piece::Part { offset, total, bytes } => {
+            state.last_index = id.index;
             if let Some(whole) = state.collect(offset, total, bytes)? {
                 let (&level, data) = whole.split_first().ok_or(CannotApply::Undecodable)?;
                 return apply_whole(&Entry { level, data, ..*entry }, clock, machine, sessions);
@@ -251,18 +269,18 @@ fn trim<R: Clone + Serialize, const SESSIONS: usize>(
     sessions: &mut Sessions<R, SESSIONS>,
     budget: usize,
 ) {
-    let sized = sessions.responses().map(|(index, id, response)| {
-        (core::cmp::Reverse(index), id, encoded_length(response).unwrap_or(0))
+    let sized = sessions.responses().map(|(index, command, response)| {
+        (core::cmp::Reverse(index), command, encoded_length(response).unwrap_or(0))
     });
     let mut long: Vec<_> = sized.filter(|(.., bytes)| *bytes > SHORT_RESPONSE_BYTES).collect();
     long.sort_unstable();
     let mut forgotten = core::mem::take(&mut sessions.long.forgotten);
     forgotten.retain(|(id, _)| sessions.client(*id).is_some());
     let mut kept = 0_usize;
-    for (_, id, bytes) in long {
+    for (_, command, bytes) in long {
         kept = kept.saturating_add(bytes);
-        if kept > budget {
-            forgotten.extend(sessions.drop_response(id).map(|sequence| (id, sequence)));
+        if kept > budget && sessions.drop_response(command) {
+            forgotten.push(command);
         }
     }
     (sessions.long.forgotten, sessions.long.untrimmed) = (forgotten, 0);

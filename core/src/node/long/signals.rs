@@ -11,7 +11,7 @@ use crate::types::{Index, MemberId, Term, Ticks};
 #[derive(Debug, Default)]
 pub(super) struct Signals {
     /// The peers that are due each of [`SIGNALS`].
-    due: [PeerSet; 3],
+    due: [PeerSet; SIGNALS.len()],
     /// The followers at which somebody waits for commits.
     listeners: Vec<Listener>,
     /// The term and time of this follower's last request to be one.
@@ -27,7 +27,7 @@ struct Listener {
 
 impl Signals {
     pub(super) fn is_idle(&self) -> bool {
-        self.listeners.is_empty() && self.due == [PeerSet::EMPTY; 3]
+        self.listeners.is_empty() && self.due == [PeerSet::EMPTY; SIGNALS.len()]
     }
 }
 
@@ -54,7 +54,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
-    pub(super) fn send_signal(&mut self, signal: Signal, to: PeerSet) {
+    pub(in crate::node) fn send_signal(&mut self, signal: Signal, to: PeerSet) {
         let mut all = SIGNALS.into_iter().zip(&mut self.long.signals.due);
         if let Some((_, due)) = all.find(|(kind, _)| *kind == signal) {
             (*due, self.long.has_work) = (due.union(to), true);
@@ -115,4 +115,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 }
 
 /// The signals between hosts.
-const SIGNALS: [Signal; 3] = [Signal::LongQuestion, Signal::LongAnswer, Signal::CommitRequest];
+const SIGNALS: [Signal; 5] = [
+    Signal::LongQuestion,
+    Signal::LongAnswer,
+    Signal::CommitRequest,
+    Signal::WideQuestion,
+    Signal::WideAnswer,
+];

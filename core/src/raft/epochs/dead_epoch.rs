@@ -11,7 +11,7 @@
 use rand_core::Rng;
 
 use crate::configuration::{Member, Part};
-use crate::log::{EntryKind, Memory};
+use crate::log::{Entry, EntryKind, Memory};
 use crate::message::{HelloReply, Standing};
 use crate::peer_set::PeerSet;
 use crate::raft::epochs::introductions::Rounds;
@@ -259,7 +259,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         while index < last {
             index = index.next();
-            if self.log.entry(index).is_none_or(|entry| entry.kind == EntryKind::Command) {
+            let is_data =
+                |it: Entry<'_>| it.kind == EntryKind::Command && !it.begins_wide_sessions();
+            if self.log.entry(index).is_none_or(is_data) {
                 return true;
             }
         }

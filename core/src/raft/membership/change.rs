@@ -55,6 +55,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             (true, false) => return Err(ChangeError::TooManyWitnesses),
             (true, true) => {}
         }
+        #[cfg(feature = "alloc")]
+        if self.bars_small_members
+            && members
+                .iter()
+                .any(|it| it.may_be_small() && self.configuration.find(it.member).is_none())
+        {
+            self.is_small_member_waiting = true;
+            return Err(ChangeError::NotReady);
+        }
         count(&mut self.counters.changes);
         self.append_configuration(members)
     }

@@ -31,6 +31,20 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
+    /// While this is set, a member that [may be small](crate::Member::may_be_small) is not added.
+    pub(crate) const fn bar_small_members(&mut self, is_barred: bool) {
+        self.bars_small_members = is_barred;
+    }
+
+    /// Whether such a member was refused since the last `take_small_member`.
+    pub(crate) const fn is_small_member_waiting(&self) -> bool {
+        self.is_small_member_waiting
+    }
+
+    pub(crate) fn take_small_member(&mut self) -> bool {
+        core::mem::take(&mut self.is_small_member_waiting)
+    }
+
     /// How many bytes of entries may be in flight to one follower.
     pub(crate) const fn window_bytes(&self) -> usize {
         self.options.window_bytes

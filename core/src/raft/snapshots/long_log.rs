@@ -25,7 +25,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// The index before the oldest entry that the storage can read for a follower.
-    pub(in crate::raft) fn floor(&self) -> Option<Index> {
+    pub(crate) fn floor(&self) -> Option<Index> {
         #[cfg(feature = "alloc")]
         return self.floor.map(|floor| floor.index);
         #[cfg(not(feature = "alloc"))]

@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 
-use coracle::internal::{CommandContent, LONG_LEVEL, RaftInternals};
+use coracle::internal::{
+    CommandContent, LANES, LONG_LEVEL, Opening, RaftInternals, lane_of, session_switch,
+};
 use coracle::{ClientId, Entry, EntryKind, Index, SessionId, StateMachine};
 use coracle_server::HostNode;
 use coracle_server::internal::{Describe, content};
@@ -141,8 +143,9 @@ impl Cell {
         let kind = match entry.kind {
             EntryKind::Noop => Kind::Noop,
             EntryKind::Configuration => Kind::Members,
+            EntryKind::Command if session_switch(&entry).is_some() => Kind::Session,
             EntryKind::Command => match CommandContent::read(entry.content()) {
-                Some(CommandContent::Open(..)) => Kind::Session,
+                Some(CommandContent::Open(..) | CommandContent::OpenWith(_)) => Kind::Session,
                 _ => Kind::Command,
             },
         };
@@ -156,7 +159,8 @@ impl Cell {
 #[derive(Default)]
 struct Sessions {
     opened: HashMap<ClientId, SessionId>,
-    sequences: HashMap<SessionId, u64>,
+    /// The last command in each lane. The first commands of a plain session have none.
+    sequences: HashMap<(SessionId, Option<u16>), u64>,
 }
 
 impl Sessions {
@@ -165,16 +169,18 @@ impl Sessions {
         match content {
             CommandContent::Plain(_) => false,
             // A client gets its session again for as long as that is unused.
-            CommandContent::Open(client, _) => {
+            CommandContent::Open(client, _) | CommandContent::OpenWith(Opening { client, .. }) => {
                 let known = self.opened.get(&client);
-                let is_repeat = known.is_some_and(|session| !self.sequences.contains_key(session));
+                let is_repeat =
+                    known.is_some_and(|session| !self.sequences.contains_key(&(*session, None)));
                 if !is_repeat {
                     self.opened.insert(client, SessionId(index.0));
                 }
                 is_repeat
             }
             CommandContent::Session { session, sequence, .. } => {
-                let latest = self.sequences.entry(session).or_default();
+                let lane = (sequence >= LANES.into()).then(|| lane_of(sequence));
+                let latest = self.sequences.entry((session, lane)).or_default();
                 let is_repeat = sequence <= *latest;
                 *latest = sequence.max(*latest);
                 is_repeat

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use coracle::{EntryId, Epoch};
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Retry};
 
 /// A command for `Handle::submit`.
 #[derive(Clone, Debug)]
@@ -14,6 +14,8 @@ pub struct Submission {
     pub(crate) bytes: Vec<u8>,
     pub(crate) epoch: Option<Epoch>,
     pub(crate) substitute: Option<Vec<u8>>,
+    /// The command that belongs to a ticket, if it is too long to be in it.
+    pub(crate) long: Option<Vec<u8>>,
     pub(crate) limit: Option<Duration>,
     pub(crate) needs_copies: bool,
 }
@@ -27,6 +29,12 @@ pub(crate) enum Kind {
     Ticket,
     /// A query for the leader.
     Renewal,
+}
+
+impl Kind {
+    pub const fn is_new_command(self) -> bool {
+        matches!(self, Self::Ordered | Self::Unordered)
+    }
 }
 
 /// The outcome of a [`Submission`].
@@ -71,8 +79,22 @@ impl Submission {
         Self::of(Kind::Ticket, ticket)
     }
 
+    /// Retries the command that has failed so. Any other failure stays as it is.
+    pub(crate) fn retry(failure: &Failure) -> Result<Self, Failure> {
+        let Retry { ticket, long } = failure.retry().ok_or_else(|| failure.clone())?.clone();
+        Ok(Self { long, ..Self::resume(ticket) })
+    }
+
     pub(crate) const fn of(kind: Kind, bytes: Vec<u8>) -> Self {
-        Self { kind, bytes, epoch: None, substitute: None, limit: None, needs_copies: true }
+        Self {
+            kind,
+            bytes,
+            epoch: None,
+            substitute: None,
+            long: None,
+            limit: None,
+            needs_copies: true,
+        }
     }
 
     /// Marks a command that [needs no copies](coracle::StateMachine::needs_copies), so that a

@@ -14,7 +14,7 @@ mod silence;
 mod tail;
 mod unsaved;
 
-use coracle::internal::LONG_LEVEL;
+use coracle::internal::{LONG_LEVEL, session_switch};
 use coracle::{Condition, Counters, Index, Member, NodeId, RoleName, StateMachine, Storage, Ticks};
 use log::{Level, debug, error, info, log, log_enabled, warn};
 
@@ -326,7 +326,8 @@ impl Logger {
         let tell = |step: &str, index: Index| {
             let entry = raft.entry(index);
             // A long command has hundreds of parts.
-            let is_part = entry.is_some_and(|entry| entry.level == LONG_LEVEL);
+            let is_part = entry
+                .is_some_and(|entry| entry.level == LONG_LEVEL && session_switch(&entry).is_none());
             let level = if is_part { Level::Debug } else { Level::Info };
             log!(level, "Node {id} {step} at index {index}: {}", content(entry, self.describe));
         };

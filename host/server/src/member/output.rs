@@ -8,6 +8,7 @@ use log::{info, warn};
 
 use super::Member;
 use super::budget::Budget;
+use super::requests::opener::has_ended;
 use crate::datagram::Endpoint;
 use crate::environment::Outbox;
 use crate::keys::sealing::Addressee;
@@ -23,9 +24,14 @@ impl<M: ThreadMachine> Member<M> {
             && self.downloads.is_idle()
             && self.followers.is_empty()
         {
-            return self.poll_node(out);
+            self.poll_node(out)?;
+        } else {
+            self.poll_in_turn(out)?;
         }
-        self.poll_in_turn(out)
+        if !self.streams.is_empty() {
+            self.flush_streams(out);
+        }
+        Ok(())
     }
 
     #[inline(never)]
@@ -151,13 +157,16 @@ impl<M: ThreadMachine> Member<M> {
         }
         let (leader, own) = (self.remote_leader(), self.roster.listen.into());
         let (mut has_sent, mut local) = (false, Vec::new());
-        self.commands.poll(&self.node, &mut |datagram| {
+        self.commands.follow(self.node.raft().leader(), leader.is_none());
+        let send = &mut |datagram: &[u8]| {
             has_sent = true;
             match leader {
                 Some(leader) => self.port.send(leader, datagram, self.now, out),
                 None => local.push(datagram.to_vec()),
             }
-        });
+        };
+        self.opener.poll(&self.node, &mut self.commands, self.now, send);
+        self.commands.poll(&|epoch, session| has_ended(&self.node, epoch, session), send);
         for datagram in local {
             self.on_client_datagram(own, &datagram, out);
         }

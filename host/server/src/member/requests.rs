@@ -3,9 +3,9 @@
 pub mod commands;
 pub mod downloads;
 pub mod forward;
+pub mod opener;
 mod pace;
 pub mod reads;
-mod share;
 pub mod uploads;
 pub mod waiting;
 
@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 
 use coracle::internal::NodeInternals;
 use coracle::internal::message::{Answer, Message, Want};
-use coracle::internal::wire::{Header, Route, client_of, decode};
+use coracle::internal::wire::{ClientRoute, Header, Route, client_of, decode};
 use coracle::{ClientId, ClientRequest, RoleName};
 
 use super::maintenance::other_cluster::is_foreign;
@@ -24,6 +24,7 @@ use crate::environment::Outbox;
 use crate::keys::sealing::Addressee;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{CLUSTER, ThreadMachine};
+use crate::stream::{Replies, Requests};
 use crate::transfer::{CommandId, Echo, Extension, FULL_BYTES, Step, TransferReply};
 use uploads::{Held, Sender};
 
@@ -47,7 +48,10 @@ impl<M: ThreadMachine> Member<M> {
                 self.on_inquiry_reply(route.client, from.remote, datagram)
             }
             Message::Reply(reply) => {
-                self.on_reply(route.client, reply.echo, from.remote, datagram, out)
+                let echo = Echo { route, number: reply.echo, from: reply.from };
+                Replies::read(echo, &reply.answer)
+                    .is_some_and(|it| self.commands.receive_bundle(route.client, from.remote, it))
+                    || self.on_reply(route.client, reply.echo, from.remote, datagram, out)
             }
             Message::Request(request) if self.maintenance.succession.is_starting() => {
                 let request = ClientRequest { route, number, request, length: datagram.len() };
@@ -86,6 +90,7 @@ impl<M: ThreadMachine> Member<M> {
 
     fn on_own_reply(&mut self, client: ClientId, from: SocketAddr, datagram: &[u8]) -> bool {
         self.commands.receive(client, from, datagram)
+            || self.opener.receive(client, from, datagram)
             || self.on_inquiry_reply(client, from, datagram)
     }
 
@@ -144,6 +149,18 @@ impl<M: ThreadMachine> Member<M> {
                 request.length = usize::MAX;
             }
         }
+        self.deliver_after(from, request, after, out);
+    }
+
+    /// Like `deliver`, for a command that must not precede `after` in the log.
+    #[inline]
+    fn deliver_after(
+        &mut self,
+        from: Endpoint,
+        request: ClientRequest<'_>,
+        after: Option<CommandId>,
+        out: &mut dyn Outbox,
+    ) {
         if let Want::Command { command, .. } = request.request.want
             && (after.is_some()
                 || command.len() > self.node.short_command_limit()
@@ -222,7 +239,15 @@ impl<M: ThreadMachine> Member<M> {
             Step::Fetch { serial, .. } | Step::Release { serial } => {
                 Some(TransferReply::Gone { serial })
             }
-            Step::Offer(_) | Step::Part { .. } if !self.is_leading(request) => return false,
+            Step::Offer(_) | Step::Part { .. } | Step::Bundle { .. }
+                if !self.is_leading(request) =>
+            {
+                return false;
+            }
+            Step::Bundle { session, count } => {
+                self.on_bundle(sender, Requests::new(request, session, count, bytes), out);
+                None
+            }
             Step::Part { serial, index } => {
                 let is_known = self.uploads.on_part(sender, (serial, index as usize), bytes, now);
                 (!is_known).then_some(TransferReply::Gone { serial })
@@ -243,6 +268,30 @@ impl<M: ThreadMachine> Member<M> {
             self.send_reply(from, reply, out);
         }
         true
+    }
+
+    fn on_bundle(&mut self, sender: Sender, requests: Requests<'_>, out: &mut dyn Outbox) {
+        let route = ClientRoute { epoch: self.node.raft().hard_state().epoch, ..sender.route };
+        let (echo, now) = (self.echo(Sender { route, ..sender }), self.now);
+        let send =
+            &mut |at, reply: &[u8]| self.port.send(Addressee { id: None, at }, reply, now, out);
+        let mut requests = requests.peekable();
+        // The commands pay for the receipt.
+        if requests.peek().is_some() && self.streams.on_bundle(sender.at, echo, now, send) {
+            for (request, after) in requests {
+                self.streams.expect(request.route.client);
+                self.deliver_after(sender.at, request, after, out);
+            }
+        }
+    }
+
+    /// Sends the streams their receipts and replies.
+    #[inline(never)]
+    pub(super) fn flush_streams(&mut self, out: &mut dyn Outbox) {
+        let now = self.now;
+        let send =
+            &mut |at, reply: &[u8]| self.port.send(Addressee { id: None, at }, reply, now, out);
+        self.streams.flush(now, send);
     }
 
     /// Advances the transfers. Returns whether the node or the program's own clients have new work.
@@ -310,7 +359,12 @@ impl<M: ThreadMachine> Member<M> {
     #[inline]
     pub(super) fn send_reply(&mut self, at: Endpoint, reply: &[u8], out: &mut dyn Outbox) {
         if at.remote != self.roster.listen {
-            self.port.send(Addressee { id: None, at }, reply, self.now, out);
+            let now = self.now;
+            let send =
+                &mut |at, reply: &[u8]| self.port.send(Addressee { id: None, at }, reply, now, out);
+            if self.streams.is_empty() || !self.streams.collect(at, reply, send) {
+                send(at, reply);
+            }
         } else if let Some(client) = client_of(reply) {
             self.on_own_reply(client, at.remote, reply);
         }

@@ -37,6 +37,11 @@ impl<S: Service> ServiceHandle<S> {
         }
     }
 
+    /// Finds out what became of a command whose outcome is unknown. See [`Handle::retry`].
+    pub fn retry(&self, failure: &Failure) -> Pending<S::Response> {
+        retry(&self.handle, failure).map(|reply| reply?.response::<S>())
+    }
+
     /// Calls a function with this member's state, once that includes every command that finished before
     /// this call. It runs on the member's thread, so it must be quick. If it panics, the read fails.
     pub fn read<T: Send + 'static>(
@@ -176,4 +181,8 @@ impl<S: Service> fmt::Debug for ServiceHandle<S> {
 /// The part of a command that is compiled once.
 fn submit(handle: &Handle<Replica>, envelope: &Envelope<'_>) -> Pending<Reply> {
     handle.begin_command(envelope)
+}
+
+fn retry(handle: &Handle<Replica>, failure: &Failure) -> Pending<Reply> {
+    handle.retry(failure)
 }

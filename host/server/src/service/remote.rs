@@ -11,13 +11,16 @@ use crate::addressing::{list, look_up_servers};
 use crate::failure::Failure;
 use crate::guards::probe::append;
 use crate::handle::pending::Pending;
+use crate::handle::request::Ending;
+use crate::handle::submission::{Kind, Submission};
+use crate::handle::submitted;
 use crate::keys::keyring::Keyring;
-use crate::session::Session;
+use crate::session::{Job, Session};
 
 /// A client of a [`Service`], for a process that is not a member.
 ///
-/// It sends one command at a time, in the order of the calls, from a thread that its clones share. Each
-/// may take 10 seconds. To read, send a command that changes nothing.
+/// Its commands are applied in the order of the calls, with many in flight, and its clones share one
+/// thread. Each may take 10 seconds. To read, send a command that changes nothing.
 pub struct Remote<S: Service> {
     thread: SessionThread,
     service: PhantomData<fn() -> S>,
@@ -26,8 +29,6 @@ pub struct Remote<S: Service> {
 /// The thread that has a remote's session. It ends with the last clone.
 #[derive(Clone)]
 struct SessionThread(Sender<Job>);
-
-type Job = Box<dyn FnOnce(&mut Session) + Send>;
 
 impl<S: Service> Remote<S> {
     /// Creates a client of some or all members, listed as for [`members`](crate::Server::members). It
@@ -57,12 +58,15 @@ impl<S: Service> Remote<S> {
 
     /// Applies a command once on every member, and returns the response.
     pub fn command(&self, command: S::Command) -> Pending<S::Response> {
-        let (promise, pending) = Pending::new(Failure::Unknown);
-        let job = move |session: &mut Session| promise.keep(session.submit::<S>(&command));
-        match self.thread.queue(Box::new(job)) {
-            Ok(()) => pending,
-            Err(failure) => Pending::ready(Err(failure)),
-        }
+        let bytes = wrap::<S, _>(&command, |envelope| append(Vec::new(), envelope));
+        let submission = bytes.map(|bytes| Submission::of(Kind::Ordered, bytes));
+        self.thread.submit(submission).map(|reply| reply?.response::<S>())
+    }
+
+    /// Finds out what became of a command whose outcome is unknown. See
+    /// [`Handle::retry`](crate::Handle::retry).
+    pub fn retry(&self, failure: &Failure) -> Pending<S::Response> {
+        self.thread.submit(Submission::retry(failure)).map(|reply| reply?.response::<S>())
     }
 }
 
@@ -78,15 +82,21 @@ fn open(members: &str, keys: Option<&Keyring>) -> io::Result<Session> {
 }
 
 impl SessionThread {
-    fn spawn(mut session: Session) -> io::Result<Self> {
+    fn spawn(session: Session) -> io::Result<Self> {
         let (jobs, queue) = channel::<Job>();
         let thread = thread::Builder::new().name("remote".to_owned());
-        thread.spawn(move || queue.into_iter().for_each(|job| job(&mut session)))?;
+        thread.spawn(move || session.serve(&queue))?;
         Ok(Self(jobs))
     }
 
-    fn queue(&self, job: Job) -> Result<(), Failure> {
-        self.0.send(job).map_err(|_| Failure::refused("the client has panicked"))
+    fn submit(&self, submission: Result<Submission, Failure>) -> Pending<Reply> {
+        let (promise, pending) = Pending::new(Failure::Unknown);
+        let done = |ending: Ending<'_>| promise.keep(submitted::response(ending, Some(1)));
+        let panicked = |_| Failure::refused("the client has panicked");
+        match submission.and_then(|it| self.0.send((it, Box::new(done))).map_err(panicked)) {
+            Ok(()) => pending,
+            Err(failure) => Pending::ready(Err(failure)),
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use coracle::{ClientId, Epoch, Refusal};
 use log::warn;
 
 use super::Session;
-use super::link::{Link, Received};
+use super::link::Received;
 use crate::datagram::seal::FastChecksum;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::CLUSTER;
@@ -19,7 +19,7 @@ use crate::transfer::Echo;
 ///
 /// A reply may belong to any query since the last [`forget`](Self::forget), so it is only a hint.
 pub struct Courier {
-    link: Link,
+    session: Session,
     client: ClientId,
     /// The number of the last request, and of the last one whose replies are ignored.
     number: u64,
@@ -42,13 +42,13 @@ impl Courier {
     #[must_use]
     pub fn new(mut session: Session) -> Self {
         let client = ClientId(session.random().max(1));
-        Self { link: session.link, client, number: 0, forgotten: 0 }
+        Self { session, client, number: 0, forgotten: 0 }
     }
 
     /// Reads the transport's clock.
     #[must_use]
     pub fn now(&self) -> Duration {
-        self.link.transport.now()
+        self.session.link.transport.now()
     }
 
     /// Sends a query once, given as its postcard bytes. It replaces the one that the server holds.
@@ -59,7 +59,7 @@ impl Courier {
         let request = Message::Request(Request { want: Want::Query { query }, padding: &[] });
         let mut buffer = [0; DATAGRAM_BYTES as usize];
         match wire::encode(&header, &request, &FastChecksum, &mut buffer) {
-            Some(length) => self.link.send_held(to, &buffer[..length]),
+            Some(length) => self.session.link.send_held(to, &buffer[..length]),
             None => warn!("a query of {} bytes does not fit a datagram", query.len()),
         }
     }
@@ -72,11 +72,11 @@ impl Courier {
     /// Waits for a reply until the clock reads `deadline`.
     pub fn receive(&mut self, deadline: Duration) -> Option<(SocketAddr, Delivery)> {
         loop {
-            if let Some(server) = self.link.transport.next_refusal() {
+            if let Some(server) = self.session.link.transport.next_refusal() {
                 return Some((server, Delivery::Refused));
             }
             let left = deadline.checked_sub(self.now()).filter(|left| !left.is_zero())?;
-            if let Received::Datagram(from, datagram, _) = self.link.receive(left)
+            if let Received::Datagram(from, datagram, _) = self.session.link.receive(left)
                 && let Some((echo, answer)) = Echo::read(datagram)
                 && echo.route.client == self.client
                 && echo.number > self.forgotten

@@ -23,6 +23,8 @@ pub struct Link {
     pub random: ChaCha8Rng,
     /// The state machine that commands and queries are for.
     pub name: Option<Name>,
+    /// While this is set, it gets a copy of each datagram that arrives.
+    pub kept: Option<Vec<(SocketAddr, Vec<u8>)>>,
     sealing: Option<(ClientSealing, Keyring)>,
     /// The servers that have been silent since the last request to them.
     unanswered: Vec<SocketAddr>,
@@ -57,6 +59,7 @@ impl Link {
             transport,
             random,
             name: None,
+            kept: None,
             sealing: sealing.transpose()?,
             unanswered: Vec::new(),
             started,
@@ -140,6 +143,11 @@ impl Link {
                 let now = self.ticks();
                 let datagram =
                     self.unseal(length, from, now).and_then(|it| self.incoming.get(..it));
+                if let (Some(datagram), Some(kept)) = (datagram, &mut self.kept)
+                    && kept.len() < MAX_KEPT
+                {
+                    kept.push((from, datagram.to_vec()));
+                }
                 datagram.map_or(Received::Other(from), |it| Received::Datagram(from, it, now))
             }
             Err(error) if is_timeout(&error) => Received::Timeout,
@@ -166,6 +174,7 @@ fn is_timeout(error: &io::Error) -> bool {
 
 /// The usual delays before a request is sent again.
 pub const PACE: (Ticks, Ticks) = (Ticks(20_000), Ticks(200_000));
+const MAX_KEPT: usize = 2048;
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// A socket takes zero to mean no timeout.
 const MIN_WAIT: Duration = Duration::from_micros(1);

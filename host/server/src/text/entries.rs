@@ -1,6 +1,6 @@
 //! Describes log entries as text.
 
-use coracle::internal::{CommandContent, LONG_LEVEL};
+use coracle::internal::{CommandContent, LONG_LEVEL, session_switch};
 use coracle::{Entry, EntryKind};
 
 /// Describes a command, given its postcard bytes. Returns `None` if they cannot be decoded.
@@ -13,7 +13,11 @@ pub fn content(entry: Option<Entry<'_>>, describe: Describe) -> String {
     match entry.kind {
         EntryKind::Noop => "a leader's first entry".to_owned(),
         EntryKind::Configuration => "the members".to_owned(),
-        EntryKind::Command if entry.level == LONG_LEVEL => "part of a long command".to_owned(),
+        EntryKind::Command if entry.level == LONG_LEVEL => match session_switch(&entry) {
+            Some(true) => "wide sessions begin".to_owned(),
+            Some(false) => "wide sessions end".to_owned(),
+            None => "part of a long command".to_owned(),
+        },
         EntryKind::Command if entry.content().is_empty() => "time".to_owned(),
         EntryKind::Command => {
             command(entry.content(), describe).unwrap_or_else(|| "not understood".to_owned())
@@ -32,7 +36,9 @@ fn command(data: &[u8], describe: Describe) -> Option<String> {
         CommandContent::Plain(command) | CommandContent::Session { command, .. } => {
             describe(command)
         }
-        CommandContent::Open(..) => Some("a client's session".to_owned()),
+        CommandContent::Open(..) | CommandContent::OpenWith(_) => {
+            Some("a client's session".to_owned())
+        }
     }
 }
 

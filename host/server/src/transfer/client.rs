@@ -155,6 +155,11 @@ impl LongClient {
         self.transfer.upload = Some(Upload::exposed(command));
     }
 
+    /// Whether its request exceeds a datagram.
+    pub fn is_long(&self) -> bool {
+        self.transfer.upload.is_some()
+    }
+
     /// The bytes of the cancelled command, if it is long.
     pub fn long_command(&self) -> Option<&[u8]> {
         self.client.ticket().and(self.transfer.upload.as_ref()).map(Upload::bytes)
@@ -379,6 +384,7 @@ impl Transfer {
             Want::Command { session, sequence, .. } => Some((session, sequence)),
             Want::Query { .. } => None,
             Want::Open => return Some(datagram),
+            Want::Status if wire::concerns_session(&request) => return Some(datagram),
             Want::Status | Want::Peers { .. } | Want::Admin(_) => {
                 // It belongs to a command that was cancelled.
                 self.upload = None;

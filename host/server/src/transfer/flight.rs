@@ -185,7 +185,8 @@ impl Flight {
     }
 }
 
-const BOUNDS: WindowBounds = WindowBounds { datagram: DATAGRAM_BYTES, tolerance: Ticks(12_500) };
+pub const BOUNDS: WindowBounds =
+    WindowBounds { datagram: DATAGRAM_BYTES, tolerance: Ticks(12_500) };
 /// The items that a timeout repeats.
 const PROBES: usize = 2;
 /// Until something is lost, silence usually means a busy machine or a slow link.

@@ -11,6 +11,7 @@ mod initial;
 mod leadership;
 mod mixed;
 mod names;
+mod remotes;
 mod slow;
 mod snapshots;
 mod upgrades;

@@ -1,6 +1,7 @@
 //! Clients that run beside the faults, and the promises that they check.
 
 pub mod bulk;
+pub mod bursts;
 pub mod expiry;
 pub(crate) mod frontend;
 pub mod history;

@@ -152,11 +152,11 @@ fn random_loss_does_not_close_the_window() {
 }
 
 /// `lost` is in thousandths.
-const fn link(round_trip_ms: u64, lost: u64) -> LinkConditions {
+pub const fn link(round_trip_ms: u64, lost: u64) -> LinkConditions {
     LinkConditions { latency: Micros(50 + round_trip_ms * 500), jitter: Micros(0), lost, ..FAIR }
 }
 
-const fn bottleneck(megabits: u64, queue_ms: u64) -> Bottleneck {
+pub const fn bottleneck(megabits: u64, queue_ms: u64) -> Bottleneck {
     Bottleneck::new(megabits * 1_000_000, Micros(queue_ms * 1000))
 }
 
@@ -167,7 +167,7 @@ pub fn narrow_followers(sim: &Sim, leader: u32, megabits: u64, queue_ms: u64) {
 }
 
 /// The bytes sent to a narrow link since the last call, with all headers.
-fn take_offered(sim: &Sim, hop: (Address, Address)) -> u64 {
+pub fn take_offered(sim: &Sim, hop: (Address, Address)) -> u64 {
     std::mem::take(&mut sim.net().bottlenecks.get_mut(&hop).unwrap().offered_bytes)
 }
 

@@ -3,6 +3,7 @@
 mod links;
 mod locks;
 mod overload;
+mod streams;
 mod writers;
 
 use std::time::Duration;

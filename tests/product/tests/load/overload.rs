@@ -17,7 +17,7 @@ use crate::{SECOND, defaults, play, term, trio};
 
 /// A member has 30 commands in flight, and so commits about 500 a second.
 fn saturable() -> Spec {
-    let tables = TableLimits { sessions: 64, pending: 64 };
+    let tables = TableLimits { sessions: 64, pending: 120 };
     Spec { sync: Duration::from_millis(40), tables, ..defaults() }
 }
 

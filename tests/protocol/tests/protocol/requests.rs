@@ -3,7 +3,6 @@
 mod acknowledgements;
 mod callers;
 #[cfg(feature = "alloc")]
-mod eviction;
 #[cfg(feature = "alloc")]
 mod long;
 #[cfg(feature = "alloc")]

@@ -361,7 +361,7 @@ impl<const N: usize> Cluster<N> {
         let Message::Reply(Reply { answer, .. }) = message else { panic!("{message:?}") };
         let value = |bytes: &[u8]| postcard::from_bytes(bytes).expect("the state machine's answer");
         Some(match answer {
-            Answer::Opened(session) => Told::Opened(session),
+            Answer::Opened(session) | Answer::OpenedWide(session) => Told::Opened(session),
             Answer::Applied { entry, response } => Told::Applied(entry, value(response)),
             Answer::Answered { index, answer } => Told::Answered(index, value(answer)),
             Answer::Status(status) => Told::Status(Status::decode(status).expect("a status")),

@@ -35,6 +35,7 @@ fn message_label(kind: &str, message: &Message<'_>) -> String {
             Answer::Applied { entry, .. } => format!("applied {}", text::entry(entry)),
             Answer::Answered { .. }
             | Answer::Opened(_)
+            | Answer::OpenedWide(_)
             | Answer::Status(_)
             | Answer::Peers { .. }
             | Answer::Admin(_)

@@ -203,7 +203,9 @@ fn want_text(want: &Want<'_>) -> String {
 
 fn answer_text(answer: &Answer<'_>) -> String {
     match answer {
-        Answer::Opened(session) => format!("session {session} is open"),
+        Answer::Opened(session) | Answer::OpenedWide(session) => {
+            format!("session {session} is open")
+        }
         Answer::Applied { entry: id, .. } => format!("applied {}", entry(*id)),
         Answer::Answered { index, .. } => format!("answered at {index}"),
         Answer::Status(_) => "status".to_owned(),

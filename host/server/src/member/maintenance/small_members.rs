@@ -2,7 +2,7 @@
 //!
 //! Every server asks, so that a new leader knows the limits even if the small member is down.
 
-use coracle::internal::NodeInternals;
+use coracle::internal::{MIN_SESSIONS, NodeInternals};
 use coracle::{FixedMemory, Member, MemberId, SmallMembers, StateMachine, TableLimits, Ticks};
 use log::info;
 
@@ -141,5 +141,3 @@ impl Fitting {
 
 const UNKNOWN_INTERVAL: Ticks = Ticks(500_000);
 const KNOWN_INTERVAL: Ticks = Ticks(10_000_000);
-/// Every small member is assumed to have room for this many.
-const MIN_SESSIONS: usize = 4;

@@ -1,34 +1,37 @@
-//! The commands of this member's own program.
+//! The commands of a member's own program, or of a [`Remote`](crate::Remote).
 //!
-//! Each goes to the leader in a session of its own, like any client's, so it takes effect once
-//! whatever happens to leaders. An ordered command names its predecessor, and the leader holds it
-//! until that one is in the log.
+//! Each goes to the leader in a lane of one wide session, so it takes effect once whatever happens to
+//! leaders. In a cluster without wide sessions, each takes a plain session instead. An ordered command
+//! names its predecessor, and the leader holds it until that one is in the log.
+
+mod exchange;
+mod lanes;
+mod running;
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use coracle::internal::{ClientInternals, NodeInternals, OpenSession};
-use coracle::{
-    ClientEvent, ClientId, Epoch, Fate, Index, NodeId, Outcome, StateMachine, TableLimits, Ticket,
-    Ticks,
-};
+use coracle::internal::{ClientInternals, Grant};
+use coracle::{ClientId, Epoch, NodeId, SessionId, Ticket, Ticks};
 use rand_chacha::ChaCha8Rng;
 
 use super::pace::{Backlog, Pace};
-use super::share::{FLOOR, Share};
 use crate::addressing::server;
-use crate::failure::{Effect, Failure, Reason, Why, member_ended, not_started};
+use crate::failure::{Effect, Failure, Reason, Retry, Why, member_ended, not_started};
 use crate::handle::admission::Headroom;
 use crate::handle::request::{Done, Ending};
 use crate::handle::submission::{Kind, Submission};
-use crate::limits::{DATAGRAM_BYTES, SHORT_BYTES};
-use crate::platform::{HostNode, forked_client, ticks};
+use crate::limits::SHORT_BYTES;
+use crate::platform::{forked_client, ticks};
+use crate::stream::Stream;
 use crate::text::token;
-use crate::transfer::{CommandId, LongClient};
+use crate::transfer::LongClient;
+use lanes::Lanes;
+use running::{End, Running};
 
 pub struct Commands {
-    /// The member's own address, which its clients take for their only server.
+    /// The address that the clients take for their only server. The caller knows where the leader is.
     own: SocketAddr,
     patience: Ticks,
     random: ChaCha8Rng,
@@ -43,19 +46,39 @@ pub struct Commands {
     running: Vec<Running>,
     /// How many of them came from each queue.
     counts: [usize; QUEUES.len()],
+    /// Their bytes, as far as they are short. The rest of a long one is paced by its transfer.
+    short_bytes: usize,
     /// The place of the command that got the last reply. The next reply is usually for its neighbour.
     answered: usize,
-    share: Share,
-    /// Clients between two commands, the most recently used last.
-    idle: Vec<LongClient>,
-    /// The same for renewals, which need no session.
+    /// The most commands in flight.
+    limit: usize,
+    /// Whether it is known which kind of session to use.
+    is_confirmed: bool,
+    wide: Option<Wide>,
+    leader: Option<NodeId>,
+    /// Whether the leader is this member.
+    is_local: bool,
+    /// Clients with plain sessions between two commands, and since when. The most recent is last.
+    idle: Vec<(LongClient, Ticks)>,
+    /// Clients for lanes.
+    spare: Vec<LongClient>,
+    /// Clients for renewals, which need no session.
     renewers: Vec<LongClient>,
     queues: [VecDeque<(Submission, Caller)>; QUEUES.len()],
 }
 
+struct Wide {
+    grant: Grant,
+    lanes: Lanes,
+    stream: Stream,
+}
+
+/// Tells whether a session is known to have ended.
+pub type HasEnded<'a> = &'a dyn Fn(Epoch, SessionId) -> bool;
+
 /// Commands wait in several queues, so that those which can be stuck for long block no others.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Queue {
+pub enum Queue {
     /// Queries that keep leases alive.
     Renewals,
     /// Short commands that take effect even while the cluster has too few copies.
@@ -79,34 +102,14 @@ impl Queue {
     }
 }
 
-struct Caller {
+pub struct Caller {
     since: Ticks,
     limit: Ticks,
     done: Done,
 }
 
-struct Running {
-    client: LongClient,
-    /// Without its bytes.
-    submission: Submission,
-    /// `None` once it has ended.
-    caller: Option<Caller>,
-    queue: Queue,
-    length: usize,
-    started_at: Ticks,
-    /// Whether the cluster has answered it.
-    is_answered: bool,
-    /// Whether it waits for its predecessor's session to open.
-    is_blocked: bool,
-}
-
 impl Commands {
-    pub const fn new(
-        own: SocketAddr,
-        patience: Ticks,
-        tables: TableLimits,
-        random: ChaCha8Rng,
-    ) -> Self {
+    pub const fn new(own: SocketAddr, patience: Ticks, random: ChaCha8Rng) -> Self {
         Self {
             own,
             patience,
@@ -117,9 +120,15 @@ impl Commands {
             pace: Pace::NEW,
             running: Vec::new(),
             counts: [0; _],
+            short_bytes: 0,
             answered: 0,
-            share: Share::new(tables),
+            limit: MIN_IN_FLIGHT,
+            is_confirmed: false,
+            wide: None,
+            leader: None,
+            is_local: false,
             idle: Vec::new(),
+            spare: Vec::new(),
             renewers: Vec::new(),
             queues: [const { VecDeque::new() }; _],
         }
@@ -134,6 +143,67 @@ impl Commands {
     #[inline]
     pub fn is_idle(&self) -> bool {
         self.running.is_empty() && self.queues.iter().all(VecDeque::is_empty)
+    }
+
+    /// Whether commands wait until a session is [confirmed](Self::confirm).
+    pub fn wants_session(&self) -> bool {
+        !self.is_confirmed && QUEUES.into_iter().any(|queue| self.needs_session(queue))
+    }
+
+    /// Whether the next command of this queue needs a session of ours.
+    fn needs_session(&self, queue: Queue) -> bool {
+        self.queues[queue as usize].front().is_some_and(|(next, _)| next.kind.is_new_command())
+    }
+
+    pub fn has_queued(&self, queue: Queue) -> bool {
+        !self.queues[queue as usize].is_empty()
+    }
+
+    /// The wide session that commands use, if there is one.
+    pub fn grant(&self) -> Option<Grant> {
+        self.wide.as_ref().map(|wide| wide.grant)
+    }
+
+    /// Whether a command in that session can still be retried.
+    pub fn has_parked(&self) -> bool {
+        self.wide.as_ref().is_some_and(|wide| wide.lanes.has_parked())
+    }
+
+    /// Starts no more commands until a session is confirmed.
+    pub const fn doubt(&mut self) {
+        self.is_confirmed = false;
+    }
+
+    /// Starts commands in this wide session, or else in plain ones.
+    pub fn confirm(&mut self, grant: Option<Grant>) {
+        self.is_confirmed = true;
+        if grant != self.grant() {
+            for running in &mut self.running {
+                (running.is_streamed, running.mark) = (false, None);
+            }
+            self.idle.clear();
+            self.wide = grant.map(|grant| Wide {
+                grant,
+                lanes: Lanes::default(),
+                stream: Stream::new(grant),
+            });
+        }
+    }
+
+    /// Takes over a client that has just opened a plain session.
+    pub fn adopt(&mut self, client: LongClient) {
+        self.idle.push((client, self.now));
+    }
+
+    /// Sets how many commands may be in flight.
+    pub fn limit(&mut self, limit: usize) {
+        self.limit = limit.clamp(MIN_IN_FLIGHT, MAX_IN_FLIGHT);
+    }
+
+    /// Creates a client without a session.
+    pub fn new_client(&mut self) -> Result<LongClient, Failure> {
+        let client = forked_client(&[server(self.own)], &mut self.random);
+        client.map(LongClient::new).map_err(|error| Failure::refused(error.to_string()))
     }
 
     /// What more the cluster could commit in time.
@@ -154,14 +224,23 @@ impl Commands {
 
     /// Advances the clock, and fails the commands that have taken too long.
     #[inline]
-    pub fn tell_time(&mut self, now: Ticks, applied: Index, leader: Option<NodeId>) {
-        self.share.tell_time(now, applied);
-        self.pace.follow(leader, now);
-        let elapsed = now.since(self.now);
+    pub fn tell_time(&mut self, now: Ticks) {
+        let (elapsed, leader) = (now.since(self.now), self.leader);
         self.now = now;
         if !self.is_idle() {
-            self.running.iter_mut().for_each(|running| running.client.tick(elapsed));
+            let unmarked = self.running.iter_mut().filter(|running| running.mark.is_none());
+            unmarked.for_each(|running| running.client.tick(elapsed));
             self.give_up(now, &|limit| no_answer(limit, leader));
+        }
+    }
+
+    /// Sets the leader. One that `is_local` gets its requests without a network.
+    #[inline]
+    pub fn follow(&mut self, leader: Option<NodeId>, is_local: bool) {
+        if (self.leader, self.is_local) != (leader, is_local) {
+            (self.leader, self.is_local) = (leader, is_local);
+            self.pace.follow(leader, self.now);
+            self.wide.iter_mut().for_each(|wide| wide.stream.restart());
         }
     }
 
@@ -174,31 +253,26 @@ impl Commands {
     #[inline(never)]
     fn give_up(&mut self, now: Ticks, why: &dyn Fn(Ticks) -> Why) {
         let progress_at = self.progress_at;
-        let is_over = |caller: &Caller| caller.deadline(progress_at) <= now;
-        // The client goes too: whoever gets the token takes over its session.
-        self.running.retain_mut(|running| {
-            let Some(caller) = running.caller.take_if(|caller| is_over(caller)) else {
-                return true;
-            };
-            let ending = match running.client.cancel() {
-                Fate::NothingHappened => Ending::Failed(Failure::Refused(why(caller.limit)), None),
-                Fate::Unknown => {
-                    let ticket = running.client.ticket(running.submission.substitute.as_deref());
-                    let token = ticket.map(|ticket| token::encode(&ticket));
-                    Ending::Failed(Effect::MayStill.after(why(caller.limit)), token)
-                }
-            };
-            (caller.done)(ending);
-            self.counts[running.queue as usize] -= 1;
-            false
-        });
+        let mut has_failed = false;
+        for running in &mut self.running {
+            if let Some(caller) =
+                running.caller.as_ref().filter(|it| it.deadline(progress_at) <= now)
+            {
+                running.fail(why(caller.limit));
+                has_failed = true;
+            }
+        }
+        if has_failed {
+            self.remove_ended(0);
+        }
         for (queue, moved_at) in self.queues.iter_mut().zip(self.moved_at) {
             let is_over = |caller: &Caller| caller.deadline(progress_at.max(moved_at)) <= now;
             while let Some((submission, caller)) = queue.pop_front_if(|(_, it)| is_over(it)) {
                 let why = why(caller.limit);
                 (caller.done)(if submission.kind == Kind::Ticket {
                     let token = token::encode(&submission.bytes);
-                    Ending::Failed(Effect::MayStill.after(why), Some(token))
+                    let retry = Retry { ticket: submission.bytes, long: submission.long };
+                    Ending::Failed(Effect::MayStill.after(why.with_retry(Some(retry))), Some(token))
                 } else {
                     Ending::Failed(Failure::Refused(why), None)
                 });
@@ -211,33 +285,17 @@ impl Commands {
         if self.next_queue().is_some() {
             return Some(self.now);
         }
-        let unblocked = self.running.iter().filter(|running| !running.is_blocked);
-        let retries =
-            unblocked.filter_map(|it| it.client.next_timeout()).map(|it| self.now.plus(it));
         let queued = self.queues.iter().zip(self.moved_at).filter_map(|(queue, moved_at)| {
             queue.front().map(|(_, caller)| caller.deadline(self.progress_at.max(moved_at)))
         });
         let callers = self.running.iter().flat_map(|running| &running.caller);
         let limits = callers.map(|caller| caller.deadline(self.progress_at));
-        retries.chain(limits).chain(queued).filter(|at| *at != Ticks::NEVER).min()
-    }
-
-    /// Takes a reply. Returns whether it is for one of these clients.
-    pub fn receive(&mut self, client: ClientId, from: SocketAddr, datagram: &[u8]) -> bool {
-        let from_last = self.answered.min(self.running.len());
-        let mut places = (from_last..self.running.len()).chain(0..from_last);
-        let Some(place) = places.find(|place| self.running[*place].client.id() == client) else {
-            return self.idle.iter().chain(&self.renewers).any(|idle| idle.id() == client);
-        };
-        self.answered = place;
-        let running = &mut self.running[place];
-        if let Err(error) = running.client.receive(from, datagram) {
-            log::debug!("a datagram from {from} was dropped: {error:?}");
-        }
-        if running.client.take_progress().is_some() {
-            self.progress_at = self.now;
-        }
-        true
+        self.next_request()
+            .into_iter()
+            .chain(limits)
+            .chain(queued)
+            .filter(|at| *at != Ticks::NEVER)
+            .min()
     }
 
     /// The long command that one of these clients has offered in the request with this number.
@@ -246,29 +304,25 @@ impl Commands {
     }
 
     /// Reports the commands that have ended, starts queued ones, and passes on their datagrams.
-    pub fn poll<M: StateMachine>(&mut self, node: &HostNode<M>, send: &mut dyn FnMut(&[u8])) {
-        let is_stale = |client: &LongClient| {
-            let (raft, session) = (node.raft(), client.command_id().zip(client.session_epoch()));
-            session.is_some_and(|((session, _), epoch)| {
-                let is_evicted = raft.applied().0 >= session.0 && !node.has_session(session);
-                let own = raft.hard_state().epoch;
-                if own == epoch { is_evicted } else { own != Epoch(0) }
-            })
-        };
+    pub fn poll(&mut self, has_ended: HasEnded<'_>, send: &mut dyn FnMut(&[u8])) {
+        self.repeat_lost();
         self.poll_running(0, send);
         let started = self.running.len();
-        if self.queues.iter().any(|queue| !queue.is_empty()) && self.share.is_stale(self.now, node)
-        {
-            self.count_sessions(node);
-        }
         while let Some(queue) = self.next_queue() {
             // A command in a session that has ended would fail with an unknown outcome.
-            while self.idle.pop_if(|client| is_stale(client)).is_some() {}
+            let is_stale = |(client, _): &mut (LongClient, _)| {
+                let session = client.session_epoch().zip(client.command_id());
+                session.is_some_and(|(epoch, (session, _))| has_ended(epoch, session))
+            };
+            while self.idle.pop_if(is_stale).is_some() {}
             if let Some((submission, caller)) = self.queues[queue as usize].pop_front() {
                 self.start(queue, submission, caller);
             }
         }
         self.poll_running(started, send);
+        if let Some(Wide { stream, .. }) = &mut self.wide {
+            stream.flush(self.now, send);
+        }
     }
 
     /// The queue whose command has waited longest, of those that may start one. With a fixed order,
@@ -280,131 +334,123 @@ impl Commands {
 
     /// Whether this queue has a command, and there is room for it.
     fn may_start(&self, queue: Queue) -> bool {
-        let (limit, count) = (self.share.limit(), self.counts[queue as usize]);
+        let (limit, count) = (self.limit, self.counts[queue as usize]);
         let has_session = self.running.len() - self.counts[Queue::Renewals as usize] < limit;
-        let has_room = match queue {
+        match queue {
+            _ if !self.has_queued(queue) => false,
             Queue::Renewals => count < RENEWALS,
+            _ if !self.is_confirmed && self.needs_session(queue) => false,
             Queue::WithoutCopies => has_session || count == 0,
-            Queue::Slow => has_session && count < limit * 3 / 4,
-            Queue::Quick => has_session,
-        };
-        has_room && !self.queues[queue as usize].is_empty()
-    }
-
-    #[cold]
-    fn count_sessions<M: StateMachine>(&mut self, node: &HostNode<M>) {
-        let clients = self.running.iter().map(|running| &running.client).chain(&self.idle);
-        let mut own: Vec<ClientId> = clients.map(|client| client.id()).collect();
-        own.sort_unstable();
-        self.share.count(self.now, node, |client| own.binary_search(&client).is_ok());
-        if let Some(capacity) = node.session_limit()
-            && self.idle.len() > FLOOR
-            && node.session_count() > capacity / 2
-        {
-            self.drop_endangered(node.sessions_after_log(), capacity);
+            Queue::Slow => has_session && count < limit * 3 / 4 && self.has_window(),
+            Queue::Quick => has_session && self.has_window(),
         }
     }
 
-    /// Drops the idle clients whose sessions the other members could evict at any moment, since a
-    /// command in one might end with an unknown outcome. The last few stay, or a light load would
-    /// open a session for each command.
-    fn drop_endangered(&mut self, mut sessions: Vec<OpenSession>, capacity: usize) {
-        sessions.sort_unstable_by_key(|session| session.used);
-        sessions.truncate(sessions.len().saturating_sub(capacity / 2));
-        sessions.sort_unstable_by_key(|session| session.client);
-        let is_endangered = |client: &mut LongClient| {
-            sessions.binary_search_by_key(&client.id(), |session| session.client).is_ok()
-        };
-        let older = ..self.idle.len().saturating_sub(FLOOR);
-        self.idle.extract_if(older, is_endangered).for_each(drop);
+    fn has_window(&self) -> bool {
+        self.short_bytes < self.pace.window()
     }
 
     fn start(&mut self, queue: Queue, mut submission: Submission, caller: Caller) {
-        let bytes = std::mem::take(&mut submission.bytes);
-        let length = bytes.len();
-        match self.start_client(&submission, bytes) {
-            Ok(client) => {
-                let since = caller.since.max(self.moved_at[queue as usize]);
-                self.counts[queue as usize] += 1;
-                self.running.push(Running {
-                    client,
-                    submission,
-                    caller: Some(Caller { since, ..caller }),
-                    queue,
-                    length,
-                    started_at: self.now,
-                    is_answered: false,
-                    is_blocked: false,
-                });
-            }
-            Err(failure) => (caller.done)(Ending::Failed(failure, None)),
+        let length = submission.bytes.len();
+        let wide = self.wide.as_mut().filter(|_| submission.kind.is_new_command());
+        let lane = wide.and_then(|wide| Some((wide.grant, wide.lanes.take()?)));
+        let mut client = match self.take_client(submission.kind, lane.is_some()) {
+            Ok(client) => client,
+            Err(failure) => return (caller.done)(Ending::Failed(failure, None)),
+        };
+        if let Some((grant, lane)) = lane {
+            client.enter_lane(grant, lane);
         }
+        let mut caller =
+            Some(Caller { since: caller.since.max(self.moved_at[queue as usize]), ..caller });
+        if let Err(failure) = begin(&mut client, &mut submission) {
+            caller
+                .take()
+                .into_iter()
+                .for_each(|it| (it.done)(Ending::Failed(failure.clone(), None)));
+        }
+        self.counts[queue as usize] += 1;
+        self.short_bytes += length.min(SHORT_BYTES);
+        self.running.push(Running {
+            is_streamed: lane.is_some() && !client.is_long(),
+            client,
+            submission,
+            caller,
+            queue,
+            length,
+            started_at: self.now,
+            lane,
+            mark: None,
+            repeats: 0,
+            is_blocked: false,
+            end: End::Other,
+        });
     }
 
-    fn start_client(
-        &mut self,
-        submission: &Submission,
-        bytes: Vec<u8>,
-    ) -> Result<LongClient, Failure> {
-        let kind = submission.kind;
-        let idle = match kind {
-            Kind::Ordered | Kind::Unordered => self.idle.pop(),
+    fn take_client(&mut self, kind: Kind, has_lane: bool) -> Result<LongClient, Failure> {
+        let known = match kind {
+            _ if has_lane => self.spare.pop(),
+            Kind::Ordered | Kind::Unordered => self.idle.pop().map(|(mut client, since)| {
+                client.tick(self.now.since(since));
+                client
+            }),
             Kind::Renewal => self.renewers.pop(),
             Kind::Ticket => None,
         };
-        let mut client = match idle {
-            Some(client) => client,
-            None => forked_client(&[server(self.own)], &mut self.random)
-                .map(LongClient::new)
-                .map_err(|error| Failure::refused(error.to_string()))?,
-        };
-        client.belong_to_member();
-        if !submission.needs_copies {
-            client.open_without_copies();
-        }
-        let started = match kind {
-            Kind::Ordered | Kind::Unordered => client.command(bytes),
-            Kind::Renewal => client.query(&bytes),
-            Kind::Ticket => {
-                let none = || Failure::refused("this is not a token");
-                client.resume(&Ticket::decode(&bytes).ok_or_else(none)?)
-            }
-        };
-        started.map(|()| client).map_err(not_started)
+        known.map_or_else(|| self.new_client(), Ok)
     }
 
-    /// Polls the commands from this place on, in order.
-    fn poll_running(&mut self, from: usize, send: &mut dyn FnMut(&[u8])) {
-        // The last ordered command that has not ended, which has no id until its session is open.
-        let mut before: Option<Option<CommandId>> = None;
-        for (place, running) in self.running.iter_mut().enumerate() {
-            let is_ordered = running.submission.kind == Kind::Ordered;
-            if is_ordered {
-                running.is_blocked = before == Some(None) && running.client.command_id().is_some();
-                running.client.order_after(before.flatten());
-            }
-            if place >= from && !running.is_blocked {
-                running.poll(send);
-            }
-            if is_ordered && running.caller.is_some() {
-                before = Some(running.client.command_id());
-            }
-        }
+    /// Removes the commands from this place on that have ended, and keeps their clients and lanes.
+    fn remove_ended(&mut self, from: usize) {
         for mut ended in self.running.extract_if(from.., |running| running.caller.is_none()) {
             self.counts[ended.queue as usize] -= 1;
-            if ended.is_answered {
+            self.short_bytes -= ended.length.min(SHORT_BYTES);
+            if ended.end == End::Parked {
+                self.pace.on_timeout();
+            }
+            if ended.end == End::Answered {
                 self.moved_at[ended.queue as usize] = self.now;
                 if ended.queue != Queue::Renewals {
                     self.pace.on_answered(ended.length, ended.started_at, self.now);
                 }
             }
+            if let (Some((grant, lane)), Some(wide)) = (ended.lane, &mut self.wide)
+                && grant == wide.grant
+            {
+                let give = if ended.end == End::Parked { Lanes::park } else { Lanes::release };
+                give(&mut wide.lanes, lane, ended.client.last_number());
+                self.is_confirmed &= ended.end != End::Expired;
+            }
             ended.client.restart(None);
             match ended.submission.kind {
-                Kind::Ordered | Kind::Unordered => self.idle.push(ended.client),
-                Kind::Renewal => self.renewers.push(ended.client),
-                // A ticket's session belongs to whoever holds the token.
+                // Whoever gets the token takes over its session.
+                _ if ended.end == End::Parked => {}
                 Kind::Ticket => {}
+                Kind::Renewal => self.renewers.push(ended.client),
+                Kind::Ordered | Kind::Unordered if ended.lane.is_some() => {
+                    self.spare.push(ended.client);
+                }
+                Kind::Ordered | Kind::Unordered => self.idle.push((ended.client, self.now)),
             }
+        }
+    }
+}
+
+/// Starts a submission's operation, and takes its bytes.
+fn begin(client: &mut LongClient, submission: &mut Submission) -> Result<(), Failure> {
+    let bytes = std::mem::take(&mut submission.bytes);
+    if !submission.needs_copies {
+        client.open_without_copies();
+    }
+    match submission.kind {
+        Kind::Ordered | Kind::Unordered => client.command(bytes).map_err(not_started),
+        Kind::Renewal => client.query(&bytes).map_err(not_started),
+        Kind::Ticket => {
+            let ticket =
+                Ticket::decode(&bytes).ok_or_else(|| Failure::refused("this is not a token"))?;
+            client.resume(&ticket).map_err(not_started)?;
+            submission.long.take().into_iter().for_each(|command| client.adopt(command));
+            Ok(())
         }
     }
 }
@@ -413,35 +459,6 @@ impl Commands {
 impl Drop for Commands {
     fn drop(&mut self) {
         self.fail_all(&member_ended());
-    }
-}
-
-impl Running {
-    fn poll(&mut self, send: &mut dyn FnMut(&[u8])) {
-        let is_other =
-            self.submission.epoch.zip(self.client.session_epoch()).is_some_and(|(a, b)| a != b);
-        if is_other && let Some(caller) = self.caller.take() {
-            self.client.cancel();
-            return (caller.done)(Ending::OtherEpoch);
-        }
-        while self.client.next_timeout() == Some(Ticks(0)) {
-            let (refusal, mut buffer) = (self.client.refusal(), [0; DATAGRAM_BYTES as usize]);
-            match self.client.poll(&mut buffer) {
-                Some(ClientEvent::Send { datagram, .. }) => send(datagram),
-                Some(ClientEvent::Finished { epoch, outcome, .. }) => {
-                    self.is_answered =
-                        matches!(outcome, Outcome::Applied { .. } | Outcome::Answered { .. });
-                    let ending = match (refusal, &outcome) {
-                        (Some(refusal), Outcome::Refused { fate: Fate::NothingHappened, .. }) => {
-                            Ending::TooLong(refusal)
-                        }
-                        _ => Ending::Outcome(epoch, &outcome),
-                    };
-                    return self.caller.take().map_or((), |caller| (caller.done)(ending));
-                }
-                None => return,
-            }
-        }
     }
 }
 
@@ -462,3 +479,7 @@ pub fn no_answer(limit: Ticks, leader: Option<NodeId>) -> Why {
 
 /// The most renewals in flight.
 const RENEWALS: usize = 128;
+/// One command is for the ordered and long ones, and one for the rest.
+const MIN_IN_FLIGHT: usize = 2;
+/// The other lanes keep the commands whose outcome is unknown.
+pub const MAX_IN_FLIGHT: usize = 1024;

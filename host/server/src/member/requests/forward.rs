@@ -5,6 +5,7 @@
 //! back.
 
 use coracle::internal::message::Want;
+use coracle::internal::wire::concerns_session;
 use coracle::{Admin, ClientId, ClientRequest, Ticks};
 
 use crate::datagram::Endpoint;
@@ -63,7 +64,8 @@ impl Forwarder {
         let (client, number) = (request.route.client, request.number);
         let is_for_leader = match request.request.want {
             Want::Query { .. } => is_renewal,
-            Want::Status | Want::Peers { .. } => false,
+            Want::Status => concerns_session(&request.request),
+            Want::Peers { .. } => false,
             // The operator chose this survivor. A former leader would found a cluster with its own data.
             Want::Admin(Admin::FoundAlone(_)) => false,
             Want::Open | Want::Command { .. } | Want::Admin(_) => true,

@@ -1,6 +1,6 @@
 //! How fast the member's own commands are committed, and so whether a new one would wait too long.
 //!
-//! Commands wait in two places. Those without a session wait for a batch of others to end. Those
+//! Commands wait in two places. Those without a lane wait for a batch of others to end. Those
 //! in flight wait for the bytes ahead of them, if a link is narrow.
 
 use coracle::{NodeId, Ticks};
@@ -63,6 +63,19 @@ impl Pace {
         self.answered_at = now;
     }
 
+    /// Notes that a command has timed out, so that the recent rate no longer holds.
+    pub const fn on_timeout(&mut self) {
+        self.bytes = 0;
+    }
+
+    /// The bytes of short commands that may be in flight. Those cannot be withdrawn, so more than
+    /// can be committed in time would only delay all later ones.
+    pub fn window(&self) -> usize {
+        let allowed = IN_FLIGHT_WAIT.plus(self.shortest.times(2));
+        let bytes = self.bytes.saturating_mul(allowed.0).checked_div(self.busy.0).unwrap_or(0);
+        usize::try_from(bytes).unwrap_or(usize::MAX).max(MIN_WINDOW)
+    }
+
     /// What can still be committed in time. There is no limit without a leader, since the end of an
     /// election cannot be foreseen.
     pub fn headroom(&self, backlog: Backlog, now: Ticks) -> Headroom {
@@ -84,6 +97,9 @@ impl Pace {
 
 /// Clients commonly give up after five seconds.
 const MAX_WAIT: Ticks = Ticks(2_000_000);
+const IN_FLIGHT_WAIT: Ticks = Ticks(1_000_000);
+/// What a link of 1 Mbit/s carries in that time.
+const MIN_WINDOW: usize = 128 << 10;
 const LATE: Ticks = Ticks(500_000);
 /// About how many commands the mean duration covers.
 const SAMPLES: u64 = 64;

@@ -164,6 +164,7 @@ impl Upload {
                 0
             }
             TransferReply::Gone { .. }
+            | TransferReply::Bundle { .. }
             | TransferReply::Refused { .. }
             | TransferReply::Piece { .. } => 0,
         };

@@ -92,7 +92,7 @@ impl State {
         let node = *self.nodes.get(&to).filter(|_| !self.outage.contains(&self.now))?;
         let mut space = [0; 1200];
         let answer = match request.want {
-            Want::Status => {
+            Want::Status if !wire::concerns_session(&request) => {
                 Answer::Status(postcard::to_slice(&node.payload(true), &mut space).unwrap())
             }
             Want::Admin(Admin::Members) => {
@@ -103,7 +103,7 @@ impl State {
             _ if node.role != RoleName::Leader => Answer::NotLeader(node.leader),
             _ if self.deposed_at.is_some_and(|at| at <= self.now) => Answer::NotLeader(None),
             _ if self.is_stuck => return None,
-            Want::Open => Answer::Opened(SessionId(1)),
+            Want::Open | Want::Status => Answer::Opened(SessionId(1)),
             Want::Command { command, .. } => {
                 self.index += 1;
                 let entry = EntryId { term: node.term, index: Index(self.index) };

@@ -87,6 +87,11 @@ impl History {
         self.writes[id].outcome = outcome;
     }
 
+    #[must_use]
+    pub fn outcome(&self, id: WriteId) -> Outcome {
+        self.writes[id].outcome
+    }
+
     /// Records a read that returns now.
     pub fn read(&mut self, read: Read) {
         let returned = self.moment();

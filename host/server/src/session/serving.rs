@@ -1,0 +1,140 @@
+//! Runs many commands at once, for a [`Remote`](crate::Remote).
+//!
+//! The session's own client opens the wide session. Checking that again also finds the leader, and
+//! tells why there is none.
+
+use std::net::SocketAddr;
+use std::sync::mpsc::Receiver;
+use std::time::Duration;
+
+use coracle::internal::message::Answer;
+use coracle::internal::{ClientInternals, SessionKind};
+use coracle::{Index, Outcome, Ticks};
+use rand_chacha::ChaCha8Rng;
+use rand_core::SeedableRng;
+
+use super::Session;
+use super::link::{PACE, Received};
+use crate::addressing::loopback;
+use crate::failure::{Failure, ended, formed_anew, not_started};
+use crate::handle::request::Done;
+use crate::handle::submission::Submission;
+use crate::member::{Commands, MAX_IN_FLIGHT};
+use crate::platform::ticks;
+use crate::stream::Replies;
+use crate::transfer::Echo;
+
+pub type Job = (Submission, Done);
+
+/// The server that takes the commands: the leader, or a member that forwards them.
+struct Target {
+    at: SocketAddr,
+    /// It is looked for again after this much silence.
+    patience: Ticks,
+    heard_at: Ticks,
+}
+
+impl Session {
+    /// Runs jobs until all have ended and no more can come.
+    pub(crate) fn serve(mut self, jobs: &Receiver<Job>) {
+        let random = ChaCha8Rng::from_rng(&mut self.link.random);
+        let mut commands = Commands::new(loopback(0), ticks(self.limits.write), random);
+        let mut target: Option<Target> = None;
+        loop {
+            let first = if commands.is_idle() { jobs.recv().ok() } else { None };
+            if first.is_none() && commands.is_idle() {
+                break;
+            }
+            let now = self.link.ticks();
+            commands.tell_time(now);
+            for (submission, done) in first.into_iter().chain(jobs.try_iter()) {
+                commands.add(submission, done, now);
+            }
+            target.take_if(|it| commands.wants_session() || now.since(it.heard_at) > it.patience);
+            match &mut target {
+                Some(current) => {
+                    if !self.exchange(&mut commands, current) {
+                        target = None;
+                    }
+                }
+                None if commands.is_idle() => {}
+                None => target = self.find_target(&mut commands),
+            }
+        }
+        if commands.has_parked() {
+            self.client.leave_session();
+        }
+    }
+
+    /// Sends what is due, and waits briefly for a reply. Returns whether the target is still right.
+    fn exchange(&mut self, commands: &mut Commands, target: &mut Target) -> bool {
+        let epoch = self.heard_in;
+        commands.poll(&|of, _| of != epoch, &mut |request| self.link.send_held(target.at, request));
+        if commands.is_idle() {
+            // The members can only have changed if the log has, which is not known here.
+            let (index, deadline) = (Index(target.heard_at.0), self.now() + self.limits.status);
+            self.refresh_members(index, deadline);
+            return true;
+        }
+        let wait = commands.deadline().unwrap_or(Ticks::NEVER).since(self.link.ticks());
+        match self.link.receive(Duration::from_micros(wait.0).min(POLL_INTERVAL)) {
+            Received::Datagram(from, datagram, now) if from == target.at => {
+                target.heard_at = now;
+                commands.tell_time(now);
+                deliver(commands, from, datagram)
+            }
+            Received::Datagram(..) | Received::Other(_) | Received::Timeout => true,
+            Received::Error => self.link.transport.next_refusal() != Some(target.at),
+        }
+    }
+
+    /// Opens or checks the session. If that fails, so do all commands.
+    fn find_target(&mut self, commands: &mut Commands) -> Option<Target> {
+        let began = self.link.ticks();
+        // The replies to the commands keep coming.
+        self.link.kept = Some(Vec::new());
+        let opened = self.open_wide();
+        let kept = self.link.kept.take().unwrap_or_default();
+        for (from, datagram) in kept {
+            deliver(commands, from, &datagram);
+        }
+        let now = self.link.ticks();
+        if let Err(failure) = opened {
+            commands.fail_all(&failure.without_effect().into());
+            return None;
+        }
+        let grant = self.client.grant();
+        commands.confirm(grant);
+        commands.limit(if grant.is_some() { MAX_IN_FLIGHT } else { 0 });
+        commands.follow(self.answered_by, false);
+        let patience = now.since(began).times(4).clamp(PACE.1, MAX_PATIENCE);
+        Some(Target { at: self.answered_at?, patience, heard_at: now })
+    }
+
+    fn open_wide(&mut self) -> Result<(), Failure> {
+        // A cluster with another name would not answer at all.
+        self.check_name()?;
+        let before = self.epoch;
+        self.client.for_new_operation().open(SessionKind::Wide).map_err(not_started)?;
+        self.finish(self.limits.write, |outcome| match outcome {
+            Outcome::Answered { .. } => Ok(()),
+            other => Err(ended(&other)),
+        })?;
+        let is_same = before.is_none() || before == self.epoch;
+        is_same.then_some(()).ok_or_else(|| Failure::Refused(formed_anew("")))
+    }
+}
+
+/// Hands a reply to the commands. Returns false if its sender does not take them.
+fn deliver(commands: &mut Commands, from: SocketAddr, datagram: &[u8]) -> bool {
+    let Some((echo, answer)) = Echo::read(datagram) else { return true };
+    match Replies::read(echo, &answer) {
+        Some(replies) => _ = commands.receive_bundle(echo.route.client, from, replies),
+        None => _ = commands.receive(echo.route.client, from, datagram),
+    }
+    !matches!(answer, Answer::NotLeader(_))
+}
+
+/// The thread cannot wait for its socket and for new commands at once.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+const MAX_PATIENCE: Ticks = Ticks(1_000_000);

@@ -1,0 +1,273 @@
+//! Carries the short commands of a wide session to the leader, several per datagram.
+//!
+//! A *bundle* holds commands. The leader confirms it with a receipt, which ends the repeats and frees
+//! the congestion window, and it bundles the replies too. Each command still has a client of its own,
+//! whose clock stands still while the stream decides when to repeat it.
+
+mod bundle;
+mod receiver;
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+
+use coracle::Ticks;
+use coracle::internal::{Arrived, Congestion, Grant};
+
+use crate::limits::DATAGRAM_BYTES;
+use crate::platform::RETRY;
+use crate::transfer::BOUNDS;
+pub use bundle::{Bundle, Receipt, Replies, Requests, stream_client};
+pub use receiver::Streams;
+
+/// The sending end.
+pub struct Stream {
+    /// The bundle that is being filled, and its number.
+    bundle: Bundle,
+    number: u64,
+    congestion: Congestion,
+    /// The bundles without a receipt, the oldest first.
+    in_flight: VecDeque<InFlight>,
+    /// The bundles whose commands must be repeated, in ascending order.
+    lost: Vec<u64>,
+    /// Commands in bundles before this one were sent to another leader.
+    first: u64,
+    /// The last bundle of which a command was answered.
+    answered: u64,
+    round_trip: Estimate,
+    response_time: Estimate,
+    /// When the last receipt came or the timer last fired, and how often it has since.
+    waits_since: Ticks,
+    timeouts: u32,
+    /// Whether the next bundle may exceed the window, to provoke a receipt.
+    may_probe: bool,
+    /// When a command was last repeated only because none was answered.
+    asked_at: Ticks,
+}
+
+struct InFlight {
+    number: u64,
+    bytes: u16,
+    at: Ticks,
+    /// Whether its commands were already given up for lost.
+    is_repeated: bool,
+}
+
+/// Where and when a command was last sent.
+#[derive(Clone, Copy, Debug)]
+pub struct Mark {
+    pub bundle: u64,
+    at: Ticks,
+    repeats: u32,
+}
+
+/// A command's place among those that wait for replies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rank {
+    /// The first of its kind, for which the leader may be holding the others.
+    First,
+    /// The one that was sent longest ago.
+    Oldest,
+    Other,
+}
+
+/// A smoothed duration and its variation (RFC 6298), once there is a sample.
+#[derive(Clone, Copy, Default)]
+struct Estimate(Option<(u64, u64)>);
+
+impl Stream {
+    pub fn new(grant: Grant) -> Self {
+        Self {
+            bundle: Bundle::new(grant),
+            number: 1,
+            congestion: Congestion::NEW,
+            in_flight: VecDeque::new(),
+            lost: Vec::new(),
+            first: 0,
+            answered: 0,
+            round_trip: Estimate::default(),
+            response_time: Estimate::default(),
+            waits_since: Ticks(0),
+            timeouts: 0,
+            may_probe: false,
+            asked_at: Ticks(0),
+        }
+    }
+
+    /// Starts over with another leader, which needs all commands again.
+    pub fn restart(&mut self) {
+        let number = self.number;
+        *self = Self { number, first: number, ..Self::new(self.bundle.grant()) };
+    }
+
+    /// Whether the window has room for another command.
+    pub fn may_send(&self) -> bool {
+        let reserved = if self.bundle.is_empty() { 0 } else { DATAGRAM_BYTES };
+        self.congestion.has_room(reserved.into(), DATAGRAM_BYTES)
+            || self.bundle.has_room()
+            || self.bundle.is_empty() && (self.may_probe || self.in_flight.is_empty())
+    }
+
+    /// Adds a client's request, and sends the bundle before it if that is full. Returns `None` if the
+    /// request is not one for a bundle.
+    pub fn push(
+        &mut self,
+        request: &[u8],
+        repeats: u32,
+        now: Ticks,
+        send: &mut dyn FnMut(&[u8]),
+    ) -> Option<Mark> {
+        let item = bundle::Item::read(request)?;
+        if !self.bundle.fits(&item) {
+            self.flush(now, send);
+        }
+        self.bundle.push(&item)?;
+        Some(Mark { bundle: self.number, at: now, repeats })
+    }
+
+    /// Marks a request that the member has handed to its own node, so that it cannot be lost.
+    pub const fn skip(&mut self, repeats: u32, now: Ticks) -> Mark {
+        self.number += 1;
+        Mark { bundle: self.number - 1, at: now, repeats }
+    }
+
+    /// Sends the bundle that is being filled.
+    pub fn flush(&mut self, now: Ticks, send: &mut dyn FnMut(&[u8])) {
+        let (number, mut buffer) = (self.number, [0; DATAGRAM_BYTES as usize]);
+        let Some(datagram) = self.bundle.take(number, &mut buffer) else { return };
+        send(datagram);
+        let bytes = u16::try_from(datagram.len()).unwrap_or(DATAGRAM_BYTES);
+        self.congestion.on_sent(number, bytes, DATAGRAM_BYTES, now);
+        self.in_flight.push_back(InFlight { number, bytes, at: now, is_repeated: false });
+        (self.number, self.may_probe) = (number + 1, false);
+    }
+
+    pub fn on_receipt(&mut self, receipt: Receipt, now: Ticks) {
+        if receipt.newest >= self.number {
+            return;
+        }
+        let newest = self.in_flight.iter().find(|it| it.number == receipt.newest);
+        if let Some(newest) = newest {
+            self.round_trip.add(now.since(newest.at));
+            (self.waits_since, self.timeouts) = (now, 0);
+        }
+        // Three later bundles are enough. Fewer may only have overtaken it.
+        let overdue = Ticks(self.round_trip.mean().0 / 4 * 5);
+        let mut arrived = 0;
+        self.in_flight.retain(|sent| {
+            if receipt.has(sent.number) {
+                arrived += u32::from(sent.bytes);
+                return false;
+            }
+            let passed = receipt.newest.saturating_sub(sent.number);
+            let is_lost = passed >= 3 || passed > 0 && now.since(sent.at) > overdue;
+            if is_lost && !sent.is_repeated {
+                self.lost.push(sent.number);
+            }
+            !is_lost
+        });
+        self.lost.sort_unstable();
+        self.congestion.on_reply(receipt.newest, Arrived::Bytes(arrived), BOUNDS, now);
+    }
+
+    /// Notes the reply to a command.
+    pub fn on_answered(&mut self, mark: Mark, now: Ticks) {
+        self.answered = self.answered.max(mark.bundle);
+        if mark.repeats == 0 {
+            self.response_time.add(now.since(mark.at));
+        }
+    }
+
+    /// When the last bundle counts as lost, unless a receipt comes.
+    pub fn deadline(&self) -> Ticks {
+        let Some(oldest) = self.in_flight.front() else { return Ticks::NEVER };
+        let timeout = self.round_trip.timeout(MIN_RECEIPT_TIMEOUT).unwrap_or(RETRY.0);
+        oldest.at.max(self.waits_since).plus(backed_off(timeout, self.timeouts, RETRY.1))
+    }
+
+    /// Runs the timer. The receipt for the repeat of one bundle shows the fate of all others.
+    pub fn tell_time(&mut self, now: Ticks) {
+        if self.deadline() > now {
+            return;
+        }
+        (self.waits_since, self.timeouts, self.may_probe) = (now, self.timeouts + 1, true);
+        if let Some(newest) = self.in_flight.iter_mut().rfind(|it| !it.is_repeated) {
+            newest.is_repeated = true;
+            self.lost.push(newest.number);
+            self.lost.sort_unstable();
+        }
+        // During an outage, the records of repeated bundles would pile up.
+        let excess = self.in_flight.iter().filter(|it| it.is_repeated).count() > MAX_PROBES;
+        if let Some(place) = self.in_flight.iter().position(|it| excess && it.is_repeated) {
+            self.in_flight.remove(place);
+        }
+    }
+
+    /// When to repeat a command. One that has arrived is repeated only if a later one was answered,
+    /// so that its reply seems lost, or if it stands in for the others.
+    pub fn repeats_at(&self, mark: Mark, rank: Rank) -> Ticks {
+        if mark.bundle < self.first || self.lost.binary_search(&mark.bundle).is_ok() {
+            return Ticks(0);
+        }
+        let has_own_timer = mark.bundle <= self.answered || rank == Rank::First;
+        if !has_own_timer && rank != Rank::Oldest
+            || self.in_flight.binary_search_by_key(&mark.bundle, |it| it.number).is_ok()
+        {
+            return Ticks::NEVER;
+        }
+        let timeout = self.response_time.timeout(RETRY.0).unwrap_or(RETRY.0);
+        let since = if has_own_timer { mark.at } else { mark.at.max(self.asked_at) };
+        since.plus(backed_off(timeout, mark.repeats, RETRY.1))
+    }
+
+    /// Notes that a command is due again, and returns how often it was.
+    pub fn on_repeat(&mut self, mark: Mark, now: Ticks) -> u32 {
+        if mark.bundle > self.answered {
+            self.asked_at = now;
+        }
+        mark.repeats.saturating_add(1)
+    }
+
+    /// Forgets the lost bundles, once their commands are due again.
+    pub fn clear_lost(&mut self) {
+        self.lost.clear();
+    }
+
+    /// Forgets the bundles in flight, once no command waits for them.
+    pub fn rest(&mut self) {
+        self.in_flight.clear();
+        self.congestion.forget();
+        self.timeouts = 0;
+    }
+}
+
+/// Whether a stream would carry this request.
+pub fn is_short_command(request: &[u8]) -> bool {
+    bundle::Item::read(request).is_some()
+}
+
+impl Estimate {
+    fn add(&mut self, Ticks(sample): Ticks) {
+        self.0 = Some(self.0.map_or((sample, sample / 2), |(mean, variation)| {
+            ((7 * mean + sample) / 8, (3 * variation + sample.abs_diff(mean)) / 4)
+        }));
+    }
+
+    fn mean(self) -> Ticks {
+        Ticks(self.0.map_or(0, |(mean, _)| mean))
+    }
+
+    /// At least twice the mean, since samples from one batch are alike and hide the variation.
+    fn timeout(self, least: Ticks) -> Option<Ticks> {
+        self.0.map(|(mean, variation)| Ticks(mean + mean.max(4 * variation)).max(least))
+    }
+}
+
+/// Doubles a timeout for each attempt, but not beyond `most`.
+fn backed_off(timeout: Ticks, attempts: u32, most: Ticks) -> Ticks {
+    timeout.times(2_u64.saturating_pow(attempts)).min(most).max(timeout)
+}
+
+/// Shorter silence usually means a busy machine.
+const MIN_RECEIPT_TIMEOUT: Ticks = Ticks(5_000);
+const MAX_PROBES: usize = 16;

@@ -1,0 +1,65 @@
+//! A `Remote` with many commands in flight.
+
+use std::sync::mpsc::{Sender, channel};
+
+use super::*;
+
+fn numbers(node: &ServiceHandle<Jobs>) -> Vec<Value> {
+    node.read(|jobs| jobs.queue.clone()).wait().unwrap()
+}
+
+/// Blocks a member's thread until the result is dropped.
+fn hold_up(node: &ServiceHandle<Jobs>) -> Sender<()> {
+    let ((release, released), (begin, begun)) = (channel(), channel());
+    let _never_awaited =
+        node.read_local(move |_| begin.send(()).is_ok() && released.recv().is_ok());
+    begun.recv().unwrap();
+    release
+}
+
+#[test]
+fn commands_keep_their_order_through_any_one_member_and_changes_of_leader() {
+    let site = Site::new::<3>();
+    let nodes = site.start::<Jobs, 3>();
+    lead(&nodes[0], 1);
+    for (round, port) in site.ports.iter().enumerate() {
+        let remote = Remote::<Jobs>::with_session(members::session(&[*port])).unwrap();
+        let pushes: Vec<_> = (0..1500).map(|it| remote.command(push(round * 1500 + it))).collect();
+        for (place, pushed) in pushes.into_iter().enumerate() {
+            assert_eq!(pushed.wait(), Ok(None));
+            if place == 100 {
+                lead(&nodes[0], [2, 1, 2][round]);
+            }
+        }
+    }
+    assert!(numbers(&nodes[0]).into_iter().eq((0..4500).map(Value::from)));
+    // One is for each member, and one for the last remote and for any whose notice was not forwarded.
+    assert!(nodes[0].status().wait().unwrap().limits.sessions.used <= 6);
+}
+
+#[test]
+fn a_command_that_has_timed_out_is_retried_without_a_second_effect() {
+    let site = Site::new::<2>();
+    let [one, two] = site.start::<Jobs, 2>();
+    let steady = Remote::<Jobs>::with_session(site.session()).unwrap();
+    steady.command(push(0)).wait().unwrap();
+    lead(&one, 1);
+    let mut session = members::session(&site.ports);
+    session.limit(Duration::from_secs(1));
+    let hasty = Remote::<Jobs>::with_session(session).unwrap();
+
+    let failure = loop {
+        until("it has a session", || hasty.command(Command::Take).wait().is_ok());
+        let releases = [&one, &two].map(hold_up);
+        let failure = hasty.command(push("once")).wait().unwrap_err();
+        drop(releases);
+        // After a stall, the remote checks its session first, and then sends nothing.
+        if failure.can_retry() {
+            break failure;
+        }
+    };
+    assert!(matches!(failure, Failure::Unknown(_)));
+    assert_eq!(steady.retry(&failure).wait(), Ok(None));
+    assert_eq!(two.retry(&failure).wait(), Ok(None));
+    assert_eq!(numbers(&one), [json!("once")]);
+}

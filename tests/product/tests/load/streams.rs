@@ -1,0 +1,45 @@
+//! Writers at a follower, whose commands cross a narrow or a lossy link to the leader.
+
+use crate::links::{bottleneck, link, take_offered};
+use crate::writers::Writers;
+use crate::{SECOND, defaults, node, play, term, trio};
+
+#[test]
+fn more_writers_at_a_follower_only_wait_longer() {
+    for (megabits, queue) in [(10, 500), (10, 5), (2, 50)] {
+        play(move |sim| {
+            let [leader, follower] = trio(sim, &defaults());
+            let (mut writers, before) = (Writers::new(sim, follower, 32, 900), term(sim));
+            let hop = (node(follower), node(leader));
+            sim.narrow(hop.0, hop.1, bottleneck(megabits, queue));
+            for more in [0, 500 - 32] {
+                writers.add(more);
+                writers.run(sim, SECOND);
+                take_offered(sim, hop);
+                let counts = writers.run(sim, 2 * SECOND);
+                let each = take_offered(sim, hop) / counts.done.max(1);
+                println!(
+                    "{megabits} Mbit/s, queue {queue} ms: {counts:?} in 2 s, {each} bytes each"
+                );
+                assert!(counts.done >= megabits * 250_000 / 900 * 6 / 10 && counts.failed == 0);
+                assert!(each <= 1500);
+            }
+            assert_eq!(term(sim), before);
+        });
+    }
+}
+
+#[test]
+fn random_loss_does_not_stop_a_stream() {
+    play(|sim| {
+        let [_, follower] = trio(sim, &defaults());
+        let mut writers = Writers::new(sim, follower, 256, 16);
+        let done = [0, 100, 300].map(|lost| {
+            sim.set_conditions(link(2, lost));
+            writers.run(sim, SECOND / 2);
+            writers.run(sim, SECOND / 2).done
+        });
+        println!("a follower's writers with 0, 10 and 30 % lost: {done:?} in half a second");
+        assert!(done[1] >= done[0] / 3 && done[2] >= done[0] / 10);
+    });
+}
