@@ -725,6 +725,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             status.apply_stalled_for = self.machine.offload().stalled_for();
             status.database = self.machine.offload().database_alarms();
             status.outsiders = self.outsiders;
+            status.has_wide_sessions = self.has_wide_sessions();
         }
         #[cfg(feature = "alloc")]
         if self.machine.offload().is_importing() {

@@ -149,6 +149,9 @@ pub struct Status {
 
     /// The cluster's command level. `None` if the state machine has only one level.
     pub upgrade: Option<Upgrade>,
+    /// Whether the cluster has wide sessions, as of the last applied entry. A witness does not know.
+    #[cfg(feature = "alloc")]
+    pub has_wide_sessions: bool,
     /// See [`StateMachine::fixed_memory`](crate::StateMachine::fixed_memory).
     pub fixed_memory: Option<FixedMemory>,
     /// A member whose state differed from this node's at the same index.

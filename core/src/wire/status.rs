@@ -100,8 +100,15 @@ struct Keys {
 struct Rare {
     outsiders: Outsiders,
     never_leads: bool,
-    /// With how long a command has been running.
-    alarms: Trailing<(Option<Ticks>, DatabaseAlarms)>,
+    applying: Trailing<Applying>,
+}
+
+#[cfg(feature = "alloc")]
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+struct Applying {
+    stalled_for: Option<Ticks>,
+    database: DatabaseAlarms,
+    has_wide_sessions: Trailing<bool>,
 }
 
 /// What only a server has.
@@ -209,7 +216,11 @@ impl Host {
             rare: Trailing::unless_default(Rare {
                 outsiders: status.outsiders,
                 never_leads: status.never_leads,
-                alarms: Trailing::unless_default((status.apply_stalled_for, status.database)),
+                applying: Trailing::unless_default(Applying {
+                    stalled_for: status.apply_stalled_for,
+                    database: status.database,
+                    has_wide_sessions: Trailing::unless_default(status.has_wide_sessions),
+                }),
             }),
         });
         let has_rest = status.fixed_memory.is_some() || keys.is_some();
@@ -254,7 +265,9 @@ impl Host {
             status.has_bad_snapshot = self.server.has_bad_snapshot;
             let rare = keys.and_then(|keys| keys.rare.0).unwrap_or_default();
             (status.outsiders, status.never_leads) = (rare.outsiders, rare.never_leads);
-            (status.apply_stalled_for, status.database) = rare.alarms.0.unwrap_or_default();
+            let applying = rare.applying.0.unwrap_or_default();
+            (status.apply_stalled_for, status.database) = (applying.stalled_for, applying.database);
+            status.has_wide_sessions = applying.has_wide_sessions.0.unwrap_or_default();
         }
     }
 }
@@ -331,11 +344,21 @@ mod tests {
 
     #[cfg(feature = "alloc")]
     #[test]
-    fn alarms_of_the_state_machine_come_last() {
+    fn alarms_of_the_state_machine_follow_the_outsiders() {
         let quiet = Status { spare_keys: Some(SpareKeys::default()), ..Status::default() };
         let database = DatabaseAlarms { is_space_low: true, ..DatabaseAlarms::default() };
         let status = Status { apply_stalled_for: Some(Ticks(9)), database, ..quiet };
         let bytes = [&encode(&quiet, true)[..], &[0; 5], &[1, 9], &[0, 0, 0, 1, 0]].concat();
+        assert_eq!(encode(&status, true), bytes);
+        assert_eq!(Status::decode(&bytes), Some(status));
+    }
+
+    #[cfg(feature = "alloc")]
+    #[test]
+    fn wide_sessions_come_last() {
+        let plain = Status { spare_keys: Some(SpareKeys::default()), ..Status::default() };
+        let status = Status { has_wide_sessions: true, ..plain };
+        let bytes = [&encode(&plain, true)[..], &[0; 11], &[1]].concat();
         assert_eq!(encode(&status, true), bytes);
         assert_eq!(Status::decode(&bytes), Some(status));
     }

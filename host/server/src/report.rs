@@ -4,6 +4,7 @@ mod copies;
 pub(crate) mod diagnosis;
 mod member_list;
 mod members;
+mod sessions;
 mod text;
 mod versions;
 pub(crate) mod warnings;
@@ -20,6 +21,7 @@ use crate::keys::refusals::Refusals;
 use copies::Copies;
 pub use member_list::{Elsewhere, MemberList, member_list};
 pub use members::{Listing, Statuses};
+use sessions::Sessions;
 pub use versions::Versions;
 pub use warnings::Warning;
 
@@ -41,6 +43,8 @@ pub struct Report {
     /// The members that run another build of its [`Service`](crate::Service), so that the leader
     /// asks about each command.
     pub other_builds: Vec<NodeId>,
+    /// Whether a member may be a board that holds data.
+    pub(crate) has_small_member: bool,
     /// Warnings about the state machine.
     added: Vec<Warning>,
 }
@@ -56,6 +60,7 @@ impl Report {
             names: BTreeMap::new(),
             versions: Versions::new(),
             other_builds: Vec::new(),
+            has_small_member: false,
             added: Vec::new(),
         }
     }
@@ -117,6 +122,7 @@ struct Form {
     health: Health,
     #[serde(flatten)]
     upgrade: Option<Upgrade>,
+    wide_sessions: Sessions,
     #[serde(flatten)]
     copies: Copies,
     warnings: Vec<Warning>,
@@ -242,6 +248,7 @@ impl Form {
                 known_level: upgrade.known,
                 waits_for: upgrade.waits_for.map(|id| id.0),
             }),
+            wide_sessions: Sessions::of(report),
             copies: Copies::of(status),
             warnings: report.warnings(),
             peers: peers.iter().map(|peer| Peer::new(peer, report)).collect(),

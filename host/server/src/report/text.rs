@@ -74,6 +74,7 @@ impl fmt::Display for Form {
         writeln!(f, "terms         candidate in {elections}, leader in {leaderships}")?;
         writeln!(f, "heartbeats    {heartbeats} rounds sent")?;
         self.write_versions(f)?;
+        self.wide_sessions.fmt(f)?;
         if !self.peers.is_empty() {
             writeln!(f, "\n{PEERS}")?;
         }

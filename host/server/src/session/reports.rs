@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle::{Epoch, NodeId};
+use coracle::{Epoch, Member, NodeId};
 
 use super::Session;
 use crate::failure::Failure;
@@ -31,6 +31,7 @@ impl Session {
         if let Some(list) = list {
             let witnesses = list.members.iter().filter(|member| member.is_witness());
             report.witnesses = witnesses.map(|member| member.member.id).collect();
+            report.has_small_member = list.members.iter().any(Member::may_be_small);
             if status.members == 0 {
                 report.status.members = u8::try_from(list.members.len()).unwrap_or(u8::MAX);
                 report.status.limits.members.used = report.status.members.into();
