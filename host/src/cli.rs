@@ -34,6 +34,7 @@ use crate::operate::recover::RecoverArguments;
 use crate::operate::restore::RestoreArguments;
 use crate::operate::resume::ResumeArguments;
 use crate::operate::status::StatusArguments;
+use crate::operate::upgrade::UpgradeArguments;
 use crate::os;
 #[cfg(all(linux, feature = "service"))]
 use crate::service::ServiceArguments;
@@ -381,6 +382,16 @@ pub enum Action {
     /// Exit status: 0 the node leads; 1 nothing happened; 3 outcome unknown; 4 the node leads, but
     /// the answer could not be written.
     Transfer(TransferArguments),
+    /// Finish the upgrade of a cluster, which ends the way back to the previous release
+    ///
+    /// Run it once all servers have the new program, and you no longer want to roll back. It
+    /// switches the cluster to wide sessions, which carry many commands at once. Every server must
+    /// be running. The command asks for confirmation, and it is safe to repeat. A new cluster
+    /// switches by itself.
+    ///
+    /// Exit status: 0 the cluster has wide sessions; 1 refused, and nothing happened; 2 not
+    /// confirmed; 3 outcome unknown; 4 done, but the answer could not be written.
+    Upgrade(UpgradeArguments),
     /// Benchmark a cluster on this machine
     ///
     /// Alternates between a cluster and a baseline, the floor, which exchanges datagrams of the

@@ -143,6 +143,7 @@ fn run(action: Action) -> ExitCode {
         #[cfg(unix)]
         Action::Board(arguments) => board::run(&arguments),
         Action::Transfer(arguments) => operate::member::transfer(&arguments),
+        Action::Upgrade(arguments) => operate::upgrade::run(&arguments),
         Action::Completions(arguments) => manual::complete(&arguments),
         Action::Manual(arguments) => end(manual::write(&arguments)),
         #[cfg(linux)]
@@ -177,6 +178,7 @@ const fn usual_level(action: &Action) -> LevelFilter {
         | Action::Status(_)
         | Action::Member(_)
         | Action::Transfer(_)
+        | Action::Upgrade(_)
         | Action::Completions(_)
         | Action::Manual(_) => LevelFilter::Warn,
         #[cfg(feature = "bench")]

@@ -1,6 +1,7 @@
 //! The commands that inspect, change, back up and recover a cluster.
 
 pub mod backup;
+mod confirmation;
 mod contents;
 pub mod health;
 #[cfg(feature = "etcd")]
@@ -11,3 +12,4 @@ pub mod recover;
 pub mod restore;
 pub mod resume;
 pub mod status;
+pub mod upgrade;

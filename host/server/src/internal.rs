@@ -140,6 +140,7 @@ forward! {
         fn has_given_up(self: &Self) -> bool;
         fn limit_refusals(self: &mut Self, limit: Duration);
         fn members_at(self: &mut Self, place: usize) -> Result<MemberList, Failure>;
+        fn needs_upgrade(self: &mut Self) -> Result<bool, Failure>;
         fn now(self: &Self) -> Duration;
         fn on_progress(self: &mut Self, told: impl FnMut(usize, usize) + Send + Sync + UnwindSafe + RefUnwindSafe + 'static);
         fn open_without_copies(self: &mut Self);
@@ -156,6 +157,7 @@ forward! {
         fn statuses_at(self: &Self, addresses: impl IntoIterator<Item = SocketAddr>, limit: Duration) -> Vec<(SocketAddr, Status)>;
         fn token_instead(self: &Self, substitute: &[u8]) -> Option<String>;
         fn try_change[R: DeserializeOwned](self: &mut Self, command: impl AsRef<[u8]>) -> Result<Option<(EntryId, R)>, Failure>;
+        fn upgrade(self: &mut Self) -> Result<(), Failure>;
         fn waits_for_vote(self: &mut Self, id: NodeId) -> bool;
         fn was_busy(self: &Self) -> bool;
         fn with_servers(self: &Self, servers: &[coracle::Server<SocketAddr>]) -> io::Result<Self>;

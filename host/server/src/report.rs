@@ -22,6 +22,7 @@ use copies::Copies;
 pub use member_list::{Elsewhere, MemberList, member_list};
 pub use members::{Listing, Statuses};
 use sessions::Sessions;
+pub(crate) use sessions::WIDE_SINCE;
 pub use versions::Versions;
 pub use warnings::Warning;
 

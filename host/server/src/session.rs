@@ -17,6 +17,7 @@ mod serving;
 mod survey;
 mod transport;
 mod udp;
+mod upgrade;
 
 use std::io;
 use std::net::SocketAddr;

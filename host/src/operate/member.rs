@@ -105,7 +105,7 @@ pub struct TransferArguments {
 }
 
 #[derive(Args)]
-struct Asking {
+pub(super) struct Asking {
     /// Which servers to ask.
     #[command(flatten)]
     servers: ServersArguments,
@@ -261,18 +261,18 @@ fn report(asking: &Asking, ask: impl FnOnce(&mut Session) -> Result<String, Fail
 }
 
 impl Asking {
-    fn session(&self) -> io::Result<Session> {
+    pub(super) fn session(&self) -> io::Result<Session> {
         let mut session = key::session(&self.servers.look_up()?)?;
         session.limit(self.timeout);
         Ok(session)
     }
 }
 
-fn nothing_happened(why: &io::Error) -> ExitCode {
+pub(super) fn nothing_happened(why: &io::Error) -> ExitCode {
     failed(format_args!("error: {why}; nothing happened"))
 }
 
-fn ended(failure: Failure) -> ExitCode {
+pub(super) fn ended(failure: Failure) -> ExitCode {
     let status = ExitCode::from(failure.status());
     complain(failure);
     status

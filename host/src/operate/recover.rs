@@ -16,8 +16,9 @@ use coracle_store::{STANDARD_CAPACITY, Store};
 use num_bigint::BigInt;
 
 use crate::cli::refuse;
+use crate::operate::confirmation::{self, UNWANTED};
 use crate::operate::inspect;
-use crate::os::{self, IsTerminal};
+use crate::os;
 use crate::settings::servers::look_up_one;
 use crate::settings::state_machine::machine;
 use crate::settings::{config_file, key};
@@ -244,23 +245,16 @@ fn recover_live(name: &str, arguments: &RecoverArguments) -> Result<String, End>
 }
 
 fn say(what: &dyn std::fmt::Display) -> Result<(), End> {
-    print(what).map_err(|error| End::Nothing(format!("the report cannot be written: {error}")))
+    print(what).map_err(|error| unwritten(&error))
 }
 
-/// Asks for confirmation unless `--yes` was given. Without a terminal, the answer is no.
+fn unwritten(error: &io::Error) -> End {
+    End::Nothing(format!("the report cannot be written: {error}"))
+}
+
+/// Asks for confirmation unless `--yes` was given.
 fn ask(is_wanted: bool) -> Result<(), End> {
-    if is_wanted {
-        return Ok(());
-    }
-    if !os::stdin().is_terminal() {
-        return Err(End::Unwanted);
-    }
-    say(&format_args!("\nType yes to continue:"))?;
-    let mut line = String::new();
-    match os::stdin().read_line(&mut line) {
-        Ok(_) if line.trim().eq_ignore_ascii_case("yes") => Ok(()),
-        Ok(_) | Err(_) => Err(End::Unwanted),
-    }
+    (is_wanted || confirmation::ask().map_err(|error| unwritten(&error))?).ok_or(End::Unwanted)
 }
 
 const LOST: &str =
@@ -280,5 +274,4 @@ and `coracle join` on the other machines, which sets their old data aside";
 const RESTART_OTHERS: &str = "Restart the other nodes with the same arguments:
 they join, and get their votes when they have the log";
 
-const UNWANTED: u8 = 2;
 const UNKNOWN: u8 = 3;

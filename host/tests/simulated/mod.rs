@@ -43,4 +43,6 @@ mod store;
 mod succession;
 #[cfg(unix)]
 mod systemd;
+#[cfg(unix)]
+mod upgrade;
 mod witness;

@@ -114,6 +114,7 @@ impl<D: Database> DatabaseHandle<D> {
         remove_member(id: u32) -> ();
         set_voter(id: u32, is_voter: bool) -> ();
         compact() -> ();
+        upgrade() -> ();
     }
 
     /// See [`ServiceHandle::while_leading`].

@@ -39,6 +39,10 @@ pub fn change_error(error: ChangeError) -> String {
             "witnesses would be a majority of the voters, and they hold no data: add a server first"
                 .to_owned()
         }
+        ChangeError::Unconfirmed(id) => format!(
+            "node {id} has not confirmed that it supports wide sessions: it is down, is a board, \
+             or runs an earlier version"
+        ),
         other => format!("{other:?}"),
     }
 }

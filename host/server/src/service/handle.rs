@@ -147,6 +147,15 @@ impl<S: Service> ServiceHandle<S> {
         self.handle.compact()
     }
 
+    /// Switches a cluster that an earlier release has formed to wide sessions, which carry many
+    /// commands at once. That release can then never run a member again.
+    ///
+    /// It is refused while a member that holds data is down, is a board, or runs that release. It
+    /// has no effect on a cluster that has switched, as a new one does by itself.
+    pub fn upgrade(&self) -> Pending<()> {
+        self.handle.upgrade()
+    }
+
     /// Ends the member, and blocks until its port and its directory are free. A leader first hands
     /// over. It stays a member of its cluster.
     ///

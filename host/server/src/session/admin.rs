@@ -184,6 +184,14 @@ impl Session {
         }
     }
 
+    /// Has the leader switch to wide sessions. Repeating that is harmless.
+    pub(super) fn request_upgrade(&mut self) -> Result<(), Failure> {
+        match self.admin(Admin::Upgrade)? {
+            Done::Changed(_) => Ok(()),
+            Done::Transferring(_) | Done::Members(_) | Done::Founded(..) => Err(beside_the_point()),
+        }
+    }
+
     /// Fetches the member list from any node. An empty list, as of a blank node, is returned only
     /// if no server has another.
     ///
@@ -291,7 +299,7 @@ impl Session {
     }
 
     /// Fails early, because nodes ignore requests that the key does not permit.
-    fn check_key(&self, admin: Admin) -> Result<(), Failure> {
+    pub(super) fn check_key(&self, admin: Admin) -> Result<(), Failure> {
         let keys = self.link.keys().map(Keyring::secrets);
         let first = keys.and_then(|keys| keys.first().copied());
         if matches!(first, Some(Key::Client(_))) && admin != Admin::Members {

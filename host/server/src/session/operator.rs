@@ -74,6 +74,15 @@ impl<M: ThreadMachine> Handle<M> {
         self.operate(move |session, _| session.compact(applied.wait()?))
     }
 
+    /// Switches a cluster that an earlier release has formed to wide sessions, which carry many
+    /// commands at once. That release can then never run a member again.
+    ///
+    /// It is refused while a member that holds data is down, is a board, or runs that release. It
+    /// has no effect on a cluster that has switched, as a new one does by itself.
+    pub fn upgrade(&self) -> Pending<()> {
+        self.operate(|session, _| session.upgrade())
+    }
+
     /// The ids of the members that are down, in ascending order.
     ///
     /// It asks all members now, and needs neither a leader nor a majority. A member is down if for
@@ -165,4 +174,4 @@ fn refused(why: impl fmt::Display) -> Failure {
 }
 
 /// A member that is silent for this long is down.
-const MAX_SILENCE: Duration = Duration::from_millis(500);
+pub(super) const MAX_SILENCE: Duration = Duration::from_millis(500);

@@ -89,6 +89,7 @@ fn a_guarded_machine_runs_beside_a_witness_and_is_recovered() -> Result<(), Box<
     let second = guarded(2).compare_snapshots(interval).start()?;
     let witness = Server::witness().id(3).members(&members).data_dir(data(3)).start()?;
     first.command(&"dawn")?;
+    until("it has switched", || first.upgrade().wait().is_ok());
     until("all have a snapshot", || first.compact().wait().is_ok());
     until("node 1 leads", || {
         first.view().unwrap().leads() || first.transfer(Some(1)).wait().is_ok()
