@@ -103,6 +103,7 @@ impl<D: Database> DatabaseHandle<D> {
     }
 
     operations! {
+        retry(failure: &Failure) -> D::Response;
         status() -> Status;
         has_caught_up() -> bool;
         view() -> View;

@@ -100,6 +100,29 @@ fn advice(failure: &Failure) -> &'static str {
 }
 
 #[test]
+fn a_command_with_an_unknown_outcome_is_retried() -> Result<(), Box<dyn Error>> {
+    let (folder, members) = (tempfile::tempdir()?, free_members(2));
+    let serve = |id: u32| {
+        let server = Server::service(Jobs::default()).id(id).members(&members);
+        server.data_dir(folder.path().join(id.to_string())).patience(Duration::from_secs(2)).start()
+    };
+    let (first, second) = (serve(1)?, serve(2)?);
+    until("it has switched", || first.upgrade().wait().is_ok());
+    until("it has a session", || first.command(Command::Take).wait().is_ok());
+    assert!(first.status().wait()?.has_wide_sessions);
+    second.stop()?;
+    let failure = first.command(push("mail")).wait().unwrap_err();
+    assert!(failure.can_retry(), "{failure}");
+
+    let second = serve(2)?;
+    until("it is answered", || first.retry(&failure).wait() == Ok(None));
+    until("the other member answers", || second.handle().retry(&failure).wait().is_ok());
+    assert_eq!(Remote::<Jobs>::connect(&members)?.retry(&failure).wait()?, None);
+    assert_eq!(second.read(|jobs| jobs.waiting.len()).wait()?, 1);
+    Ok(())
+}
+
+#[test]
 fn a_survivor_recovers_alone() -> Result<(), Box<dyn Error>> {
     let (folder, members) = (tempfile::tempdir()?, free_members(2));
     let data = |id: u32| folder.path().join(id.to_string());
