@@ -114,6 +114,40 @@ fn a_service_is_upgraded_and_rolled_back_one_member_at_a_time() {
 
 #[test]
 #[ignore = "needs an earlier release: run tests/run upgrade"]
+fn a_service_switches_to_wide_sessions_once_all_members_are_upgraded() {
+    let site = Site::new::<3>();
+    let [mut one, two, three] = [1, 2, 3].map(|id| Earlier::start("stock", &site, id));
+    assert_eq!(one.ask("1"), "Ok((1, None))");
+    let (remote, mut total) = (Remote::<Stock>::connect(&site.list()).unwrap(), 1);
+    let mut add_many = || {
+        let pending: Vec<_> = (0..20).map(|_| remote.command(Order::Add(1))).collect();
+        for response in pending {
+            total += 1;
+            assert_eq!(response.wait(), Ok((total, None)));
+        }
+    };
+    let replace = |earlier: Earlier, id| {
+        drop(earlier);
+        let node = current::<Stock>(&site, id);
+        node.read(|_| ()).wait().unwrap();
+        node
+    };
+    add_many();
+    let (_three, two) = (replace(three, 3), replace(two, 2));
+    let why = two.upgrade().wait().unwrap_err().to_string();
+    assert_eq!(why, "refused: node 1 runs 0.1.3: upgrade it first; nothing happened");
+    add_many();
+
+    let one = replace(one, 1);
+    assert!(!one.status().wait().unwrap().has_wide_sessions);
+    (0..2).for_each(|_| two.upgrade().wait().unwrap());
+    add_many();
+    assert_eq!(one.command(Order::Add(1)).wait(), Ok((62, None)));
+    assert!(one.status().wait().unwrap().has_wide_sessions);
+}
+
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade"]
 fn members_of_both_versions_compare_their_states() {
     let site = Site::new::<2>();
     let (_one, two) = (Earlier::start("stock", &site, 1), current::<Stock>(&site, 2));
