@@ -97,6 +97,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             self.has_stopped = true;
             return Err(FoundAloneError::NoRoom);
         }
+        #[cfg(feature = "alloc")]
+        self.widen_if_unused();
         let founding = self.raft.plan_founding(self.marked_incarnation(), scatters);
         let kept = if self.storage.is_durable() { Some(self.keep(&founding)?) } else { None };
         self.raft.found(&founding, kept);

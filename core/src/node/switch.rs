@@ -2,7 +2,7 @@
 //!
 //! Only members with a heap apply wide sessions, and a node of an earlier version stops at the entry
 //! that switches them on. So a leader first asks all members. It does that by itself in a cluster that
-//! has never opened a session, and otherwise when an operator says so.
+//! holds no data yet, and otherwise when an operator says so.
 //!
 //! A board must meet neither wide sessions nor more plain ones than it holds, in the snapshot or in
 //! the log. So before a leader adds one, it ends those sessions and compacts its log.
@@ -66,6 +66,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// such an entry.
     pub(crate) const fn session_limit(&self) -> Option<usize> {
         self.sessions.last_limit
+    }
+
+    /// Lets a cluster that this node founds from a backup begin with wide sessions, as any new one.
+    pub(super) fn widen_if_unused(&mut self) {
+        if self.switch.is_allowed && self.sessions.len() == 0 {
+            self.sessions.limit_lanes(Index::ZERO, MAX_LANES);
+        }
     }
 
     /// Forgets a switch in an epoch that the node has left. The next one starts at term 1 again.
@@ -213,12 +220,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
-    /// Whether no session was ever opened, and all members may be servers. Plain sessions end only to
-    /// make room for others.
+    /// Whether the cluster has nothing that a rollback would need, and all members may be servers.
     fn is_new_cluster(&self) -> bool {
-        self.sessions.len() == 0
-            && !self.has_wide_sessions()
-            && self.sessions.shrunk_at == Index::ZERO
+        !self.has_wide_sessions()
+            && !self.raft.holds_data()
             && !self.raft.configuration().members.iter().any(Member::may_be_small)
     }
 

@@ -172,6 +172,7 @@ pub(crate) fn check_user(path: &Path) -> Result<(), Failure> {
 
 /// Makes the node a cluster of its own, durably. If it `scatters`, the first index is random.
 fn found<M: StateMachine>(node: &mut HostNode<M>, scatters: bool) -> Result<EntryId, Failure> {
+    node.allow_wide_sessions();
     node.found_alone_with(scatters).map_err(|error| {
         // Polling reveals the error of a failed storage.
         match node.poll(&mut vec![0; usize::from(DATAGRAM_BYTES)]) {

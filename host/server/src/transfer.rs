@@ -16,6 +16,7 @@ use coracle::{NodeId, Seal, SessionId};
 use serde::{Deserialize, Serialize};
 
 use crate::datagram::seal::FastChecksum;
+use crate::datagram::{HINTS, HINTS_AFTER, STEP};
 use crate::limits::DATAGRAM_BYTES;
 
 pub use client::{LongClient, TooLong};
@@ -213,7 +214,3 @@ pub const WINDOW: usize = 64;
 
 /// The padding of a step: all but the header, route, variant, length prefix and seal.
 const STEP_BYTES: usize = FULL_BYTES - (HEADER_BYTES + 24 + 1 + 2 + FastChecksum::BYTES);
-/// The first byte of the padding. The core's own hints are below these.
-const STEP: u8 = 0x40;
-const HINTS: u8 = 0x41;
-const HINTS_AFTER: u8 = 0x42;

@@ -11,7 +11,7 @@ use coracle::{Admin, EntryId, Term};
 use coracle_disk::internal::walk;
 use serde::{Deserialize, Serialize};
 
-use crate::transfer::{Extension, Step};
+use crate::datagram::STEP;
 
 /// The kind of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -272,13 +272,10 @@ fn want(request: &Request<'_>) -> String {
         Want::Status if wire::concerns_session(request) => {
             "client checks or closes its session".to_owned()
         }
-        Want::Open => match Extension::read(request) {
-            Extension::Step(Step::Bundle { count, .. }, _) => {
-                format!("{count} of a client's commands")
-            }
-            Extension::Step(..) => "step of a long transfer".to_owned(),
-            Extension::None | Extension::Hints { .. } => "client opens a session".to_owned(),
-        },
+        Want::Open if request.padding.first() == Some(&STEP) => {
+            "client sends several commands, or a part of one".to_owned()
+        }
+        Want::Open => "client opens a session".to_owned(),
         Want::Command { sequence, command, .. } => {
             format!("client's command number {sequence}, {}", bytes(command))
         }

@@ -183,7 +183,7 @@ fn two_of_three_serve_and_one_of_three_says_that_it_cannot() {
     let read = start.elapsed();
     cluster.send("add 7");
     cluster.expect_error(&format!(
-        "outcome unknown: no answer within 5 s: {NO_LEADER} {missing}; it may still take effect"
+        "refused: no answer within 5 s: {NO_LEADER} {missing}; nothing happened"
     ));
     let write = start.elapsed() - read;
     assert!(read.as_secs() < 4 && write.as_secs() < 6, "{read:?} {write:?}");

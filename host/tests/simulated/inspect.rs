@@ -126,7 +126,7 @@ fn the_directory_of_a_killed_node_is_shown_whole() {
         .collect();
     let mut kinds = told.clone();
     kinds.dedup();
-    assert_eq!(kinds, ["the members", "a client's session", "add 2"]);
+    assert_eq!(kinds, ["the members", "wide sessions begin", "a client's session", "add 2"]);
     let last = told.len();
     let bytes = shown["log"]["bytes"].as_u64().unwrap();
     let records = shown["log"]["records"].as_u64().unwrap();

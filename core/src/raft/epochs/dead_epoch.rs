@@ -248,7 +248,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Whether this node holds data that a client may have seen: a command, or state built from
     /// compacted entries.
-    fn holds_data(&self) -> bool {
+    pub(crate) fn holds_data(&self) -> bool {
         let mut index = self.log.base().index;
         let last = self.log.last().index;
         if self.is_witness {

@@ -52,11 +52,9 @@ fn a_partition_without_a_majority_serves_nobody_until_it_is_healed() {
     cluster
         .expect_error(&format!("refused: no answer within 3 s: {NO_LEADER}; nothing happened\n"));
     cluster.send("add 7");
-    cluster.expect_error(&format!(
-        "outcome unknown: no answer within 5 s: {NO_LEADER}; it may still take effect"
-    ));
+    cluster.expect_error(&format!("refused: no answer within 5 s: {NO_LEADER}; nothing happened"));
     leader(&answer(&mut cluster, "heal", "healed: "));
-    answer(&mut cluster, "retry", "committed: add 7 (term ");
+    answer(&mut cluster, "add 7", "committed: add 7 (term ");
     answer(&mut cluster, "get", "8");
 }
 
