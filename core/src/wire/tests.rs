@@ -81,8 +81,12 @@ fn replies_to_sessions_are_decoded_exactly_as_the_derived_decoder_does() {
         Answer::Refused(Refusal::TooLarge(u32::MAX)),
         Answer::Refused(Refusal::AnswerLongerThanRequest(200)),
     ];
+    // Its callers never ask for a wide session.
     let is_for_session = |reply: &Reply<'_>| {
-        !matches!(reply.answer, Answer::Status(_) | Answer::Peers { .. } | Answer::Admin(_))
+        !matches!(
+            reply.answer,
+            Answer::Status(_) | Answer::Peers { .. } | Answer::Admin(_) | Answer::OpenedWide(_)
+        )
     };
     for answer in answers {
         let reply = Reply { echo: 500, from: NodeId(2), answer };

@@ -3,7 +3,6 @@
 mod acknowledgements;
 mod callers;
 #[cfg(feature = "alloc")]
-#[cfg(feature = "alloc")]
 mod long;
 #[cfg(feature = "alloc")]
 mod long_admission;

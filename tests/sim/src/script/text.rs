@@ -164,6 +164,9 @@ fn message_text(message: &Message<'_>) -> (&'static str, String) {
         Message::Lend(_) => ("lend", String::new()),
         Message::Promise(_) => ("promise", String::new()),
         Message::Reminder(_) => ("reminder", String::new()),
+        Message::Request(request) if coracle::internal::wire::concerns_session(request) => {
+            ("request", "check the session".to_owned())
+        }
         Message::Request(request) => ("request", want_text(&request.want)),
         Message::Reply(reply) => ("answer", answer_text(&reply.answer)),
     }

@@ -52,7 +52,7 @@ fn a_survivors_incarnation_shows_what_it_applies() {
 fn an_entry_is_decodable_if_its_level_is_known_and_its_content_is_whole() {
     let plain = [&[0][..], &NOTE.encode()].concat();
     let timed = [&[7][..], &plain].concat();
-    let cases: [(u8, &[u8], bool); 14] = [
+    let cases: [(u8, &[u8], bool); 16] = [
         (1, &plain, true),
         (1, &plain[..3], false),
         (1, &[], false),
@@ -66,7 +66,9 @@ fn an_entry_is_decodable_if_its_level_is_known_and_its_content_is_whole() {
         (LONG_LEVEL, &[0, 0, 9, 1], true),
         (LONG_LEVEL, &[1, 9], true),
         (LONG_LEVEL, &[1, 9, 0], false),
-        (LONG_LEVEL, &[2, 9], false),
+        (LONG_LEVEL, &[2, 9], true),
+        (LONG_LEVEL, &[2, 9, 0], false),
+        (LONG_LEVEL, &[3, 9], false),
     ];
     let machine = Notes::new(Some(2));
     for (level, data, is_decodable) in cases {

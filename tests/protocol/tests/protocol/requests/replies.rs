@@ -176,7 +176,7 @@ fn a_command_that_a_later_one_has_overtaken_is_not_known_any_more() {
         let request = Request { want, padding: &[0; 40] };
         entries.push(ask(&mut cluster, leader, request, |answer, _| match answer {
             Answer::Applied { entry, .. } => Some(entry),
-            Answer::Unknown => None,
+            Answer::SessionExpired => None,
             answer => panic!("{answer:?}"),
         }));
     }
