@@ -254,6 +254,9 @@ pub struct Raft<M, R, S, const N: usize> {
     bars_small_members: bool,
     #[cfg(feature = "alloc")]
     is_small_member_waiting: bool,
+    /// If the node's log or snapshot may not fit a board: the last term in which it found that they do.
+    #[cfg(feature = "alloc")]
+    fits_small_members_in: Option<Term>,
 
     // The role, and the members.
     role: Role<N>,

@@ -55,6 +55,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// has no effect if the state machine itself uses level [`LONG_LEVEL`].
     pub(crate) fn allow_wide_sessions(&mut self) {
         self.switch.is_allowed = is_level_free(&self.machine);
+        if self.switch.is_allowed {
+            self.raft.serve_small_members_in(self.switch.term);
+        }
     }
 
     /// Whether the cluster has wide sessions, as of the last applied entry.
@@ -195,6 +198,12 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let until = now.plus(timeout.times(GOAL_TIMEOUTS));
         let is_new = self.is_new_cluster();
         if self.switch.term != term {
+            // Only the leader that has added a board has compacted its log for it.
+            let has_board = self.raft.small_newcomers().next().is_some();
+            if has_board && !self.has_dropped(self.sessions.shrunk_at) {
+                return self.drop_log();
+            }
+            self.raft.serve_small_members_in(term);
             let goal = is_new.then_some(Goal::Wide { since: now, until });
             self.switch = Switch { is_allowed: true, term, goal, ..Switch::default() };
         }
@@ -255,6 +264,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             self.switch.entry = proposed.or(self.switch.entry);
             return proposed.is_some();
         }
+        self.drop_log()
+    }
+
+    fn drop_log(&mut self) -> bool {
         let base = self.raft.base().index;
         self.compact_now();
         self.raft.base().index != base

@@ -179,6 +179,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             bars_small_members: false,
             #[cfg(feature = "alloc")]
             is_small_member_waiting: false,
+            #[cfg(feature = "alloc")]
+            fits_small_members_in: None,
             now: Ticks(0),
             last_reading: LastReading::default(),
             wake_at: Ticks(0),

@@ -291,6 +291,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// `findConflictByTerm`.
     fn on_mismatch(&mut self, peer: usize, echo: u64, hint: EntryId) {
         count(&mut self.counters.mismatches);
+        #[cfg(feature = "alloc")]
+        if self.is_held_back(peer) {
+            return;
+        }
         let EntryId { term: base_term, index: base } = self.log.base();
         let Some(progress) = self.role.progress(peer) else { return };
         if !progress.catch_up.is_by_appends() {

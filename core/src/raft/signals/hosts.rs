@@ -2,11 +2,12 @@
 
 use rand_core::Rng;
 
+use crate::configuration::{Member, Part};
 use crate::log::Memory;
 use crate::raft::Raft;
 use crate::raft::role::Role;
 use crate::seal::Seal;
-use crate::types::{Index, Ticks};
+use crate::types::{Index, MemberId, Term, Ticks};
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Queues a heartbeat if it would raise this follower's commit index above `announced`, and
@@ -34,6 +35,24 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// While this is set, a member that [may be small](crate::Member::may_be_small) is not added.
     pub(crate) const fn bar_small_members(&mut self, is_barred: bool) {
         self.bars_small_members = is_barred;
+    }
+
+    /// Lets boards catch up from this node only while it leads in this term.
+    pub(crate) const fn serve_small_members_in(&mut self, term: Term) {
+        self.fits_small_members_in = Some(term);
+    }
+
+    /// The members that may be boards, and may not have caught up since they were added.
+    pub(crate) fn small_newcomers(&self) -> impl Iterator<Item = MemberId> {
+        let is_new = |it: &&Member| matches!(it.part, Part::Learner | Part::Recruit);
+        let members = self.configuration.members.iter().filter(is_new);
+        members.filter(|it| it.may_be_small()).map(|it| it.member)
+    }
+
+    /// Whether this follower must not be sent anything from before our term yet.
+    pub(in crate::raft) fn is_held_back(&self, peer: usize) -> bool {
+        self.fits_small_members_in.is_some_and(|term| term != self.hard.term)
+            && self.small_newcomers().any(|member| self.peer_of(member) == Some(peer))
     }
 
     /// Whether such a member was refused since the last `take_small_member`.
