@@ -1,6 +1,8 @@
 //! Simulated clients. Each drives the core's real client with random operations.
 
 mod keeping;
+#[cfg(feature = "alloc")]
+mod lanes;
 
 use coracle::{
     Checksum, Client as CoreClient, ClientEvent, ClientOptions, Fate, Outcome, Refusal, Server,
@@ -31,6 +33,9 @@ pub struct Records {
     pub endings: Endings,
     /// Client statistics.
     pub counts: ClientCounts,
+    /// The wide sessions and their tickets.
+    #[cfg(feature = "alloc")]
+    pub teams: lanes::Teams,
 }
 
 /// Client statistics.
@@ -111,6 +116,9 @@ pub struct Client {
     decides_at: Micros,
     /// The value that it keeps alive.
     kept: Option<keeping::Kept>,
+    /// Its part in a wide session.
+    #[cfg(feature = "alloc")]
+    seat: Option<lanes::Seat>,
 }
 
 /// The output of a client's step.
@@ -145,12 +153,25 @@ impl Client {
         let random = Xoshiro256PlusPlus::seed_from_u64(mix(plan.seed, 0x6372_0000 + place as u64));
         let core = CoreClient::new(options, &servers, random, Checksum).expect("sound options");
         let decides_at = Micros(chance.below(plan.clients.think.0 + 1));
-        Self { core, chance, told: Micros(0), under_way: None, decides_at, kept: None }
+        Self {
+            core,
+            chance,
+            told: Micros(0),
+            under_way: None,
+            decides_at,
+            kept: None,
+            #[cfg(feature = "alloc")]
+            seat: lanes::Seat::new(plan, place),
+        }
     }
 
     /// Whether it waits for an answer.
     #[must_use]
     pub fn is_waiting(&self) -> bool {
+        #[cfg(feature = "alloc")]
+        if self.seat.is_some_and(lanes::Seat::is_opening) {
+            return true;
+        }
         self.under_way.is_some() || self.kept.is_some_and(|kept| kept.asked.is_some())
     }
 
@@ -183,7 +204,9 @@ impl Client {
         let mut wants = Wants::default();
         // At most one new operation follows one that completes.
         for _ in 0..4 {
-            self.decide(now, plan, may_begin, records);
+            if self.decide(now, plan, may_begin, records) {
+                self.begin(now, plan, records, &mut wants);
+            }
             if !self.poll(now, plan, records, chronicle, &mut wants)? {
                 break;
             }
@@ -198,22 +221,34 @@ impl Client {
         Ok(wants)
     }
 
-    /// Starts or abandons an operation.
-    fn decide(&mut self, now: Micros, plan: &ClientPlan, may_begin: bool, records: &mut Records) {
+    /// Abandons an operation if that is due. Returns whether to start one.
+    fn decide(
+        &mut self,
+        now: Micros,
+        plan: &ClientPlan,
+        may_begin: bool,
+        records: &mut Records,
+    ) -> bool {
         if now < self.decides_at {
-            return;
+            return false;
         }
         if let Some(operation) = self.under_way {
             self.give_up(now, plan, operation, records);
         } else if may_begin && records.counts.begun < plan.operations {
-            self.begin(now, plan, records);
+            return true;
         } else {
             self.decides_at = NEVER;
         }
+        false
     }
 
-    fn begin(&mut self, now: Micros, plan: &ClientPlan, records: &mut Records) {
+    #[cfg_attr(not(feature = "alloc"), expect(unused_variables, reason = "there are no teams"))]
+    fn begin(&mut self, now: Micros, plan: &ClientPlan, records: &mut Records, wants: &mut Wants) {
         if self.renew(now) {
+            return;
+        }
+        #[cfg(feature = "alloc")]
+        if self.serve_team(records, wants) {
             return;
         }
         let (key, wish) = records.draw(plan, &mut self.chance);
@@ -223,6 +258,8 @@ impl Client {
             Wish::Read => self.core.query(&[key]),
             Wish::Change(change) => {
                 let padding = vec![0x55; self.chance.below(plan.padding + 1) as usize];
+                #[cfg(feature = "alloc")]
+                self.take_lane(&mut records.teams);
                 self.core.command(&encode_command(operation, key, change, &padding))
             }
         };
@@ -236,6 +273,8 @@ impl Client {
             Err(error) => {
                 records.counts.too_large += u64::from(matches!(error, StartError::TooLarge { .. }));
                 records.deny(operation);
+                #[cfg(feature = "alloc")]
+                self.end_teamwork(None, &mut records.teams);
                 self.think(now, plan);
             }
         }
@@ -259,6 +298,8 @@ impl Client {
         if fate == Fate::NothingHappened {
             records.deny(operation);
         }
+        #[cfg(feature = "alloc")]
+        self.end_teamwork(Some(operation), &mut records.teams);
         self.under_way = None;
         self.think(now, plan);
     }
@@ -287,6 +328,8 @@ impl Client {
                 Some(ClientEvent::Finished { from, outcome, .. }) => {
                     has_ended = true;
                     self.think(now, plan);
+                    #[cfg(feature = "alloc")]
+                    self.tell_team(&outcome, &mut records.teams);
                     if let Some(operation) = self.under_way.take() {
                         end(operation, &outcome, records, chronicle)?;
                         let asked = *records.history.operation(operation);
@@ -298,6 +341,8 @@ impl Client {
                     } else if let Some(pause) = self.end_renewal(from, &outcome, records)? {
                         self.decides_at = now.plus(pause);
                     }
+                    #[cfg(feature = "alloc")]
+                    self.end_teamwork(None, &mut records.teams);
                 }
             }
         }

@@ -42,6 +42,7 @@ pub enum Dimension {
     Rollbacks,
     Long,
     Naps,
+    Wide,
 }
 
 /// One row of the dimension table.
@@ -112,6 +113,7 @@ pub const DIMENSIONS: &[Row] = &[
     mixed(Dimension::Rollbacks, "rollbacks", 80, "a follower is restored to an earlier disk image"),
     mixed(Dimension::Long, "long", 0, "half of the clients' commands exceed one entry"),
     mixed(Dimension::Naps, "naps", 30, "radios sleep, and get their datagrams in bursts"),
+    mixed(Dimension::Wide, "wide", 250, "clients share wide sessions, and boards join"),
 ];
 
 const fn plain(dimension: Dimension, name: &'static str, weight: u64, about: &'static str) -> Row {

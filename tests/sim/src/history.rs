@@ -75,10 +75,10 @@ impl History {
         id
     }
 
-    /// Records an answer and the value returned.
+    /// Records an answer and the value returned. A repeated one does not prolong the operation.
     pub fn answer(&mut self, id: OperationId, value: u64) {
         let moment = self.moment();
-        self.operations[id.0 as usize].answered = Some((moment, value));
+        self.operations[id.0 as usize].answered.get_or_insert((moment, value));
     }
 
     /// Records that a machine applied an operation, with the resulting value.

@@ -71,6 +71,7 @@ pub const fn name(invariant: u8) -> &'static str {
         20 => "no command before all members know it",
         21 => "the lemmas behind elections and leases",
         22 => "no success before the required copies exist",
+        23 => "no member meets sessions that it cannot apply",
         _ => "an invariant without a name",
     }
 }

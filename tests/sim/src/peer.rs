@@ -3,6 +3,8 @@
 mod board;
 mod long;
 
+#[cfg(feature = "alloc")]
+use coracle::internal::NodeInternals;
 use coracle::{
     Buffers, Change, ChangeError, Checksum, Contents, Dropped, EntryId, EntryKind, Event, Full,
     HardState, Index, Members, Node, NodeError, NodeId, Options, Persisted, Place, Platform,
@@ -72,6 +74,12 @@ pub trait Peer {
     fn change(&mut self, change: Change) -> Result<EntryId, ChangeError>;
     /// Sets the number of copies that it requires, if it is a server.
     fn need_copies(&mut self, _copies: u8) {}
+    /// Limits its tables, if it is a server.
+    fn limit(&mut self, _limits: TableLimits) {}
+    /// Whether it has applied the switch to wide sessions.
+    fn has_wide_sessions(&self) -> bool {
+        false
+    }
     /// Transfers leadership.
     fn transfer(&mut self, to: Option<NodeId>) -> Result<NodeId, TransferError>;
     /// Starts a linearizable read.
@@ -136,6 +144,15 @@ impl<const SESSIONS: usize, const PENDING: usize> Peer for Node<Sim, MEMBERS, SE
 
     fn need_copies(&mut self, copies: u8) {
         self.need_copies(copies);
+    }
+
+    fn limit(&mut self, limits: TableLimits) {
+        self.limit(limits);
+    }
+
+    #[cfg(feature = "alloc")]
+    fn has_wide_sessions(&self) -> bool {
+        NodeInternals::has_wide_sessions(self)
     }
 
     fn transfer(&mut self, to: Option<NodeId>) -> Result<NodeId, TransferError> {
@@ -212,11 +229,12 @@ pub fn boot(
         let nap = plan.naps.longest(place).0.div_ceil(plan.tick.0);
         raft.listen_before_forming(election.plus(Ticks(handshake + nap)));
     }
-    let limits = own.map(|own| own.limits);
+    let who = (place, life);
     match plan.tables {
-        Tables::Tiny => node::<2, 1>(raft, disk, machine, limits),
-        Tables::Small => node::<4, 4>(raft, disk, machine, limits),
-        Tables::Roomy => node::<16, 8>(raft, disk, machine, limits),
+        _ if plan.is_small(place) => node::<4, 4>(raft, disk, machine, plan, who),
+        Tables::Tiny => node::<2, 1>(raft, disk, machine, plan, who),
+        Tables::Small => node::<4, 4>(raft, disk, machine, plan, who),
+        Tables::Roomy => node::<16, 8>(raft, disk, machine, plan, who),
     }
 }
 
@@ -272,15 +290,23 @@ fn node<const SESSIONS: usize, const PENDING: usize>(
     raft: SimRaft,
     disk: &Shared,
     machine: Machine,
-    limits: Option<TableLimits>,
+    plan: &Plan,
+    (place, life): (usize, u32),
 ) -> Result<Box<dyn Peer>, String> {
     let mut node = Node::<Sim, MEMBERS, SESSIONS, PENDING>::new(raft, disk.clone(), machine);
     #[cfg(feature = "alloc")]
-    if node.machine().long_bytes() > 0 {
+    if plan.long_bytes > 0 {
         node.allow_long_commands(coracle::LongLimits::new(1 << 16, 1 << 16));
+    } else if !plan.programs.is_empty() && !plan.is_small(place) {
+        // This only marks it as a server.
+        node.allow_long_commands(coracle::LongLimits::default());
     }
-    if let Some(limits) = limits {
-        node.limit(limits);
+    #[cfg(feature = "alloc")]
+    if plan.allows_wide(place, life) {
+        node.allow_wide_sessions();
+    }
+    if let Some(own) = plan.own_of(place, life) {
+        node.limit(own.limits);
     }
     if let Some(snapshot) = &disk.0.borrow().durable().snapshot
         && disk.is_durable()

@@ -14,6 +14,7 @@ mod parts;
 mod rooms;
 mod stops;
 mod timings;
+mod wide;
 mod witnesses;
 
 pub use aims::{Ambush, Cue, Tactic, Target};
@@ -22,6 +23,7 @@ pub use links::Slowness;
 pub use naps::Naps;
 pub use options::Own;
 pub use parts::{Part, Trait};
+pub use wide::Program;
 
 use std::fmt;
 
@@ -140,6 +142,8 @@ pub struct Plan {
     pub states_millisecond: bool,
     /// Whether a follower is restored to an earlier image of its disk in the calm.
     pub has_rollback: bool,
+    /// Each node's program, in runs with wide sessions.
+    pub programs: Vec<Program>,
 }
 
 /// The severity of restarts when nothing is stored.
@@ -248,8 +252,7 @@ impl Plan {
         let election = Micros(timing.election_max.0 * tick.0);
         let calm = calm(election, chance);
         let logs = log_sizes(nodes, chance);
-        let is_forgetful = Chance::new(seed, FORGETTING).permille(200);
-        let is_forgetful = choice.has(Dimension::Losses, is_forgetful) && !fails_singly;
+        let is_forgetful = draws_lost_disks(seed, choice) && !fails_singly;
         let storm = storm(Chance::new(seed, STORMS)).filter(|_| !is_operated && founders < NODES);
         let storm = storm.filter(|_| choice.has(Dimension::Losses, true) && !fails_singly);
         let is_forgetful =
@@ -301,6 +304,7 @@ impl Plan {
             has_boards,
             fails_singly,
             ambushes: Vec::new(),
+            programs: Vec::new(),
             options: Vec::new(),
             copies: Vec::new(),
             has_leftover: choice.draws(Dimension::Leftovers, seed).is_some(),
@@ -340,6 +344,7 @@ impl Plan {
             .with_filters(choice)
             .with_slow_clocks(choice)
             .with_ambushes(choice)
+            .with_wide_sessions(choice)
             .with_own_options(choice)
             .with_copies(choice)
             .with_single_failures()
@@ -406,7 +411,7 @@ impl fmt::Display for Plan {
             f,
             "{} nodes {:?}, {} of them from the start, operated: {}, forgetful: {}, storm: {:?}, warm: {}, first start: {} without {:?}, lease: {:?}, ticks of {} us, heartbeat {heartbeat}, election {election_min} to \
              {election_max}, logs {:?}, datagrams {:?}, tables {:?}, window {}, {:?}, {:?}, calm {:?}, {:?}, {:?}, timings {:?}, sealed: {}, levels {:?}, witnesses {:?}, boards: {}, fails singly: {}, \
-             ambushes {:?}, options {:?}, copies {:?}, leftover: {}, outgrown: {}, listens: {}, rollback: {}",
+             ambushes {:?}, options {:?}, copies {:?}, leftover: {}, outgrown: {}, listens: {}, rollback: {}, programs {:?}",
             self.ids.len(),
             self.ids,
             self.founders,
@@ -440,6 +445,7 @@ impl fmt::Display for Plan {
             self.is_outgrown,
             self.listens,
             self.has_rollback,
+            self.programs,
         )
     }
 }
@@ -562,6 +568,10 @@ fn datagrams(nodes: usize, chance: &mut Chance) -> Vec<u16> {
     let one = chance.pick(&[280, 300, 512, 1200, 1400]);
     let differ = chance.permille(100);
     (0..nodes).map(|_| if differ { chance.pick(&[280, 512, 1200]) } else { one }).collect()
+}
+
+fn draws_lost_disks(seed: u64, choice: &Choice) -> bool {
+    choice.has(Dimension::Losses, Chance::new(seed, FORGETTING).permille(200))
 }
 
 /// A fifth of the seeds have a storm, half of them unbounded.

@@ -58,6 +58,14 @@ const RARE: &[Row] = &[
     ("transfers", Some(Dimension::Changes)),
     ("transfers_failed", Some(Dimension::Changes)),
     ("single failures that were borne", Some(Dimension::Witnesses)),
+    #[cfg(feature = "alloc")]
+    ("wide: commands beside another of their session", Some(Dimension::Wide)),
+    #[cfg(feature = "alloc")]
+    ("wide: switches back", Some(Dimension::Wide)),
+    #[cfg(feature = "alloc")]
+    ("wide: tickets answered", Some(Dimension::Wide)),
+    #[cfg(feature = "alloc")]
+    ("wide: tickets expired", Some(Dimension::Wide)),
     ("witnesses: that were shown something", Some(Dimension::Witnesses)),
     ("witnesses: votes granted", Some(Dimension::Witnesses)),
 ];

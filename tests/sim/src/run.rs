@@ -19,6 +19,8 @@ pub(crate) mod step;
 mod trouble;
 pub(crate) mod turn;
 pub(crate) mod warm;
+#[cfg(feature = "alloc")]
+mod wide;
 mod witnesses;
 
 use std::cell::Cell;
@@ -150,6 +152,9 @@ enum Event {
     LoadEnds,
     /// An operator sends an admin request.
     Wish,
+    /// An operator asks for wide sessions, or adds a board.
+    #[cfg(feature = "alloc")]
+    Widen,
     /// The adversary replays the datagrams of a node that is down.
     Haunt { node: usize, life: u32 },
     /// A leader dies although the faults have stopped.
@@ -211,6 +216,9 @@ struct Run {
     recruited: Option<Micros>,
     /// The latest entry sent to a witness, if a disk is to fail for good.
     shown: EntryId,
+    /// The last entry of each node that was searched for a switch to wide sessions.
+    #[cfg(feature = "alloc")]
+    switches_seen: Vec<(coracle::Epoch, EntryId)>,
     /// Whether clients may start operations, and whether they have stopped sending.
     may_begin: bool,
     is_silent: bool,
@@ -263,6 +271,8 @@ impl Run {
             committed_before: Index::ZERO,
             recruited: None,
             shown: EntryId::default(),
+            #[cfg(feature = "alloc")]
+            switches_seen: vec![(coracle::Epoch(0), EntryId::default()); nodes],
             may_begin: true,
             is_silent: false,
             is_loaded: false,
@@ -312,6 +322,10 @@ impl Run {
         }
         if self.sealed.is_some() {
             self.queue.put_in(self.plan.election().times(2), Event::Wish);
+        }
+        #[cfg(feature = "alloc")]
+        if !self.plan.programs.is_empty() {
+            self.queue.put_in(self.plan.election(), Event::Widen);
         }
         let levels = self.plan.levels.iter();
         for (node, at) in levels.flat_map(|levels| levels.old.iter().copied()) {
@@ -366,6 +380,8 @@ impl Run {
             Event::Hunt { node, phase } => self.on_hunt(node, phase),
             Event::Trouble(trouble) => self.on_trouble(trouble),
             Event::Wish => self.on_wish(),
+            #[cfg(feature = "alloc")]
+            Event::Widen => self.on_widen(),
             Event::Haunt { node, life } => self.on_haunt(node, life),
             Event::Siege => self.on_siege(),
             Event::Relief => self.on_relief(),

@@ -101,6 +101,11 @@ const TRAITS: &[Trait] = &[
         leave_out: |plan| plan.has_rollback = false,
     },
     Trait {
+        name: "wide sessions",
+        is_there: |plan| !plan.programs.is_empty(),
+        leave_out: |plan| plan.programs.clear(),
+    },
+    Trait {
         name: "members that move",
         is_there: |plan| plan.has_moves,
         leave_out: |plan| plan.has_moves = false,
@@ -313,6 +318,9 @@ impl Plan {
         }
         if !self.options.is_empty() {
             self.options.remove(node);
+        }
+        if !self.programs.is_empty() {
+            self.programs.remove(node);
         }
         if !self.copies.is_empty() {
             self.copies.remove(node);

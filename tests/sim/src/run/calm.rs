@@ -611,6 +611,8 @@ impl Run {
         self.count_world();
         self.count_levels();
         self.count_witnesses();
+        #[cfg(feature = "alloc")]
+        self.counts.merge(&self.records.teams.counts);
         if let Some(sealed) = &self.sealed {
             self.counts.add("sealed: runs", 1);
             self.counts.add("sealed: operators' wishes done", sealed.wishes.given());

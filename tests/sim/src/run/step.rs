@@ -196,6 +196,8 @@ impl Run {
         if self.is_beyond(node, datagram) {
             return Ok(());
         }
+        #[cfg(feature = "alloc")]
+        self.fit_boards(node);
         let before = self.last_before_renewal(node, datagram);
         // The node counts dropped datagrams itself.
         if self.hosts[node].peer.as_mut().is_some_and(|peer| peer.receive(from, datagram).is_ok()) {
@@ -272,6 +274,10 @@ impl Run {
         ensure(13, contradicted.is_none(), || {
             format!("n{node} has halted because of {contradicted:?}")
         })?;
+        #[cfg(feature = "alloc")]
+        if self.stops_as_board(node, &polled)? {
+            return Ok(Going::Down);
+        }
         match polled {
             Ok(None) => Ok(Going::Idle),
             Ok(Some(event)) => {
@@ -436,6 +442,8 @@ impl Run {
         self.follow_configuration(node);
         self.watch_for_cues(node, &view);
         self.look_at_levels(node)?;
+        #[cfg(feature = "alloc")]
+        self.look_at_sessions(node)?;
         // Only a poll may touch the machine, and it reports what it applied.
         ensure(2, self.hosts[node].tape.borrow().is_empty(), || {
             format!("n{node} applied something and does not say what")
