@@ -14,6 +14,8 @@ mod node;
 mod reads;
 mod replication;
 mod requests;
+#[cfg(feature = "alloc")]
+mod sessions;
 mod snapshots;
 mod storage;
 mod support;

@@ -158,6 +158,23 @@ fn a_command_finds_the_next_leader() {
     }
 }
 
+/// Each start of a program opens a session, and the table has four.
+#[test]
+fn an_idle_program_loses_no_command_after_eight_resets_of_another() {
+    for idle in 0..3 {
+        let (mut programs, other) = (Programs::new(1, 0), (idle + 1) % 3);
+        assert_eq!(programs.each_adds(&[idle], 1), [1]);
+        for reset in 0..8 {
+            let (node, caller) = &mut programs.members[other];
+            let (own, random) = (node.raft().member().id.0, Random::new(100 + reset));
+            *caller = Caller::new(node, own, Checksum, random, Ticks(10)).unwrap();
+            programs.each_adds(&[other], 1);
+            (0..50).for_each(|_| programs.turn());
+        }
+        assert_eq!(programs.each_adds(&[idle], 1), [10]);
+    }
+}
+
 /// It would look as if the command had been accepted.
 #[test]
 fn an_answer_to_another_client_is_dropped_with_an_error() {
