@@ -25,6 +25,10 @@ pub(crate) struct Link {
     pub(crate) is_listed: bool,
     /// After its removal, when we stop replicating to it. `NEVER` while it is listed.
     pub(crate) leaves_at: Ticks,
+    /// If it may be a board: the last configuration that listed or removed it. Later entries need
+    /// not fit its sessions once it is removed.
+    #[cfg(feature = "alloc")]
+    pub(crate) small_until: Option<Index>,
     /// Whether it has sent from inside the epoch, and therefore knows our tag.
     pub(crate) knows_tag: bool,
     tag_out: u64,
@@ -155,6 +159,8 @@ impl Link {
             incarnation: Incarnation(0),
             is_listed: false,
             leaves_at: Ticks(0),
+            #[cfg(feature = "alloc")]
+            small_until: None,
             knows_tag: false,
             tag_out: 0,
             tag_in: 0,

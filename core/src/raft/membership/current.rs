@@ -118,6 +118,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 link.sizes = member.sizes;
                 link.address = member.address;
                 link.leaves_at = Ticks::NEVER;
+                #[cfg(feature = "alloc")]
+                {
+                    link.small_until = member.may_be_small().then_some(self.configuration.index);
+                }
             }
             named.insert(peer);
             // A new witness gets no probe, and would otherwise wait for the next heartbeat.
@@ -160,6 +164,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         for (peer, link) in self.links.iter_mut().enumerate().filter(|(_, link)| !link.is_listed) {
             if link.leaves_at == Ticks::NEVER {
                 link.leaves_at = leaves_at.plus(self.latency.broadcast().times(4));
+                #[cfg(feature = "alloc")]
+                {
+                    link.small_until = link.small_until.and(Some(self.configuration.index));
+                }
             }
             if link.leaves_at > self.now {
                 leaving.insert(peer);

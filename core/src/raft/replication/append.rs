@@ -165,6 +165,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// never campaign, because it lacks the configuration that gives it a vote.
     pub(in crate::raft) fn last_sendable_index(&self, peer: usize) -> Index {
         let is_voter = self.quorums.peers().contains(peer);
+        #[cfg(feature = "alloc")]
+        if !is_voter
+            && self.fits_small_members_in.is_some()
+            && let Some(Link { is_listed: false, small_until: Some(removal), .. }) =
+                self.links.get(peer)
+        {
+            return self.commit.min(*removal);
+        }
         if is_voter { self.log.last().index } else { self.commit }
     }
 
