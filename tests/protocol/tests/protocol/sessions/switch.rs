@@ -1,7 +1,7 @@
 //! When a cluster switches to wide sessions, and how it makes room for a board.
 
 use coracle::internal::{ClientInternals, Lane, NodeInternals, SessionKind};
-use coracle::{Address, Change, ChangeError, Destination, Event, Node, NodeId, Ticks};
+use coracle::{Address, Change, ChangeError, Destination, Event, Node, NodeId, RoleName, Ticks};
 
 use super::setup::{End, Host, Servers, blank};
 use crate::support::cluster::{HEARTBEAT, LATENCY};
@@ -174,10 +174,30 @@ fn a_board_catches_up_from_a_leader_that_has_not_added_it() {
         }
         board.add(&mut servers);
         servers.nodes.network.isolated = Some(2);
-        servers.hand_over(1);
-        servers.nodes.network.isolated = None;
+        servers.nodes.pass(4 * HEARTBEAT);
+        servers.nodes.node(0).transfer(Some(NodeId(2))).unwrap();
+        servers.nodes.settle();
+        let leads = |node: &Node<Host, 4, 16, 16>| node.raft().role() == RoleName::Leader;
+        servers.nodes.until("node 2 leads", |it| it.nodes[1].as_ref().is_some_and(leads));
+        // The board answers before the leader's first entry is committed.
+        (servers.leader, servers.nodes.network.isolated, servers.nodes.is_cut[0]) = (1, None, true);
+        board.pass(&mut servers, 2 * HEARTBEAT);
+        servers.nodes.is_cut[0] = false;
         board.catch_up(&mut servers);
     }
+}
+
+#[test]
+fn a_board_that_was_removed_is_not_sent_the_sessions_that_follow() {
+    let (mut servers, mut board) = (Servers::new(&[true, false]), board());
+    board.join(&mut servers);
+    let removal = servers.nodes.node(0).change(Change::Remove(NodeId(3))).unwrap();
+    for _ in 0..5 {
+        servers.open(SessionKind::Plain);
+        board.pass(&mut servers, 4 * LATENCY);
+    }
+    board.pass(&mut servers, 10 * HEARTBEAT);
+    assert_eq!(board.0.raft().applied(), removal.index);
 }
 
 #[test]
