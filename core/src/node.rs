@@ -623,6 +623,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 None => {
                     #[cfg(feature = "alloc")]
                     if self.advance_switch() || self.long.has_work && self.advance_long() {
+                        if let Some(error) = self.failure.take() {
+                            return self.die(error);
+                        }
                         continue;
                     }
                     break;

@@ -270,7 +270,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     fn drop_log(&mut self) -> bool {
         let base = self.raft.base().index;
         self.compact_now();
-        self.raft.base().index != base
+        self.raft.base().index != base || self.failure.is_some()
     }
 
     fn propose_lanes(&mut self, most: usize) -> bool {
