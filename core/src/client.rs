@@ -112,6 +112,8 @@ struct Session {
     is_doubted: bool,
     /// Whether a ticket may still need it.
     has_ticket: bool,
+    /// Whether it was entered for a ticket's command only. The next number may be in use.
+    is_borrowed: bool,
     #[cfg(feature = "alloc")]
     is_wide: bool,
 }
@@ -125,6 +127,7 @@ impl Session {
             used_at,
             is_doubted: false,
             has_ticket: false,
+            is_borrowed: false,
             #[cfg(feature = "alloc")]
             is_wide: false,
         }

@@ -155,6 +155,8 @@ forward! {
         #[cfg(feature = "alloc")]
         fn enter_lane(self: &mut Self, grant: Grant, lane: Lane);
         #[cfg(feature = "alloc")]
+        fn expect_short_response(self: &mut Self);
+        #[cfg(feature = "alloc")]
         fn grant(self: &Self) -> Option<Grant>;
         #[cfg(feature = "alloc")]
         fn is_finished(self: &Self) -> bool;

@@ -421,7 +421,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     pub fn step(&mut self, from: P::Address, datagram: &[u8]) -> Result<(), Dropped> {
         self.raft.set_room(self.storage.room());
         #[cfg(feature = "alloc")]
-        self.judge_small_members();
+        self.judge_newcomers();
         match self.raft.step(datagram)? {
             Received::Peer => {
                 if let Some((peer, member, signal)) = self.raft.take_signal() {

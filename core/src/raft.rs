@@ -254,6 +254,12 @@ pub struct Raft<M, R, S, const N: usize> {
     bars_small_members: bool,
     #[cfg(feature = "alloc")]
     is_small_member_waiting: bool,
+    /// Whether a recruit must confirm that it applies wide sessions before it gets its vote.
+    #[cfg(feature = "alloc")]
+    needs_wide_recruits: bool,
+    /// The recruits that have caught up, and have not.
+    #[cfg(feature = "alloc")]
+    unconfirmed_recruits: PeerSet,
     /// If the node's log or snapshot may not fit a board: the last term in which it found that they do.
     #[cfg(feature = "alloc")]
     fits_small_members_in: Option<Term>,

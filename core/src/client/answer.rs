@@ -169,13 +169,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
                 Ok(Verdict::Ended(Ending::Refused { refusal, fate }, &[]))
             }
             (
-                NextRequest::Open
-                | NextRequest::Check(_)
-                | NextRequest::Command(_)
-                | NextRequest::Query
-                | NextRequest::Status
-                | NextRequest::Peers(_)
-                | NextRequest::Admin(_),
+                _,
                 Answer::Opened(_)
                 | Answer::OpenedWide(_)
                 | Answer::Applied { .. }
@@ -418,11 +412,16 @@ fn interpret_session(
             Verdict::Opened(*id, true)
         }
         // A command must still find out that its epoch has ended, and report that.
-        (NextRequest::Check(session), Answer::SessionExpired) => {
-            Verdict::Checked(session.epoch != epoch && kind == Kind::Command)
-        }
+        (
+            NextRequest::Check(session),
+            Answer::Opened(_) | Answer::OpenedWide(_) | Answer::SessionExpired,
+        ) if session.epoch != epoch => Verdict::Checked(kind == Kind::Command),
+        (NextRequest::Check(_), Answer::SessionExpired) => Verdict::Checked(false),
         // A node that does not know the check refuses it.
-        (NextRequest::Check(_), Answer::Opened(_) | Answer::OpenedWide(_) | Answer::Refused(_)) => {
+        (NextRequest::Check(session), Answer::Refused(_)) => {
+            Verdict::Checked(session.epoch == epoch || kind == Kind::Command)
+        }
+        (NextRequest::Check(_), Answer::Opened(_) | Answer::OpenedWide(_)) => {
             Verdict::Checked(true)
         }
         _ => return None,

@@ -199,6 +199,9 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     ) -> Result<(), StartError> {
         self.check_start()?;
         self.forget_abandoned();
+        if self.session.is_some_and(|session| session.is_borrowed) {
+            self.drop_session();
+        }
         let length = self.bytes.get_mut(..limit).and_then(write);
         self.length =
             (length.filter(|length| *length <= limit)).ok_or(StartError::TooLarge { limit })?;

@@ -70,9 +70,8 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     }
 
     /// Resends a ticket's command, with the id and session of the client that issued it. This
-    /// client takes over that session. If the issuer may still use it, the issuer must call
-    /// [`Client::skip_numbers`] before its next operation, and this client
-    /// [`Client::leave_session`].
+    /// client's next operation leaves that session again. If the issuer still uses it, the issuer
+    /// must call [`Client::skip_numbers`] before its next operation.
     ///
     /// # Errors
     /// [`StartError`]: nothing has changed.
@@ -92,8 +91,11 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         // Higher numbers from under another id could be those that the issuer uses next.
         self.number = if self.id == client { self.number.max(number) } else { number };
         self.id = client;
-        self.session =
-            Some(Session { has_ticket: true, ..Session::new(id, epoch, sequence, self.now) });
+        self.session = Some(Session {
+            has_ticket: true,
+            is_borrowed: true,
+            ..Session::new(id, epoch, sequence, self.now)
+        });
         self.phase = Phase::Active(Active::new(Kind::Command, first));
         Ok(())
     }

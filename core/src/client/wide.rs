@@ -2,7 +2,7 @@
 
 use rand_core::Rng;
 
-use super::request::CHECK_BYTES;
+use super::request::{CHECK_BYTES, command_room};
 use super::ticket::RESUMERS_NUMBERS;
 use super::{Client, Kind, Phase, Session, StartError};
 use crate::lanes::{LANES, SessionKind, lane_client, lane_of};
@@ -74,6 +74,11 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         // Checking the session is up to the client that has opened it.
         let session = Session::new(grant.session, grant.epoch, lane.sequence, Ticks::NEVER);
         (self.session, self.phase) = (Some(session), Phase::Idle);
+    }
+
+    /// Pads its commands for short responses again.
+    pub(crate) const fn expect_short_response(&mut self) {
+        self.command_room = command_room(S::BYTES);
     }
 
     /// The number of its last request.

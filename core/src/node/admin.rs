@@ -27,7 +27,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             return Err(ChangeError::FixedVoters);
         }
         #[cfg(feature = "alloc")]
-        self.judge_small_members();
+        self.judge_newcomers();
         self.raft.change(&[change])
     }
 

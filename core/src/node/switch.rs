@@ -115,7 +115,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 
     pub(super) fn on_wide_question(&mut self, peer: usize) {
-        if self.switch.is_allowed {
+        // A node that has applied the switch has shown that it can.
+        if self.switch.is_allowed || self.has_wide_sessions() {
             let mut to = PeerSet::EMPTY;
             to.insert(peer);
             self.send_signal(Signal::WideAnswer, to);
@@ -125,6 +126,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     pub(super) fn on_wide_answer(&mut self, member: MemberId) {
         self.switch.confirmed.retain(|known| known.id != member.id);
         self.switch.confirmed.push(member);
+        self.raft.confirm_wide(member);
     }
 
     /// Handles an operator's request for the switch, which is repeated until it has happened.
@@ -162,10 +164,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         Work::Busy
     }
 
-    /// Tells the protocol whether it may add a board.
+    /// Tells the protocol whether it may add a board, and whom it may promote.
     #[inline]
-    pub(super) fn judge_small_members(&mut self) {
+    pub(super) fn judge_newcomers(&mut self) {
         if self.switch.is_allowed {
+            let is_switching =
+                matches!(self.switch.goal, Some(Goal::Wide { .. })) && self.switch.entry.is_some();
+            self.raft.need_wide_recruits(self.has_wide_sessions() || is_switching);
             self.raft.bar_small_members(self.has_wide_sessions() || !self.fits_small_member());
         }
     }
@@ -187,6 +192,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Works towards the goal, as leader. Returns whether there is new output.
     #[inline]
     pub(super) fn advance_switch(&mut self) -> bool {
+        if self.raft.has_unconfirmed_recruits() {
+            let recruits = self.raft.take_unconfirmed_recruits();
+            self.send_signal(Signal::WideQuestion, recruits);
+        }
         let has_news = self.switch.term != self.raft.term() || self.raft.is_small_member_waiting();
         (has_news || self.switch.goal.is_some()) && self.switch.is_allowed && self.pursue_goal()
     }
@@ -237,11 +246,12 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 
     fn widen(&mut self) -> bool {
-        let (now, confirmed) = (self.raft.now(), &self.switch.confirmed);
+        let confirmed = &self.switch.confirmed;
         let (unsure, first) = self.raft.others_but(|member| confirmed.contains(&member));
         if first.is_none() {
             return self.propose_lanes(MAX_LANES);
         }
+        let now = self.raft.now();
         if now >= self.switch.ask_at {
             // Early enough for the next heartbeat's timer to repeat it.
             self.switch.ask_at = now.plus(Ticks(self.raft.heartbeat_interval().0.div_ceil(2)));

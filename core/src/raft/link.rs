@@ -29,6 +29,9 @@ pub(crate) struct Link {
     /// not fit its sessions once it is removed.
     #[cfg(feature = "alloc")]
     pub(crate) small_until: Option<Index>,
+    /// The last incarnation that has confirmed that it applies wide sessions.
+    #[cfg(feature = "alloc")]
+    pub(crate) wide_incarnation: Incarnation,
     /// Whether it has sent from inside the epoch, and therefore knows our tag.
     pub(crate) knows_tag: bool,
     tag_out: u64,
@@ -161,6 +164,8 @@ impl Link {
             leaves_at: Ticks(0),
             #[cfg(feature = "alloc")]
             small_until: None,
+            #[cfg(feature = "alloc")]
+            wide_incarnation: Incarnation(0),
             knows_tag: false,
             tag_out: 0,
             tag_in: 0,

@@ -180,6 +180,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             #[cfg(feature = "alloc")]
             is_small_member_waiting: false,
             #[cfg(feature = "alloc")]
+            needs_wide_recruits: false,
+            #[cfg(feature = "alloc")]
+            unconfirmed_recruits: PeerSet::EMPTY,
+            #[cfg(feature = "alloc")]
             fits_small_members_in: None,
             now: Ticks(0),
             last_reading: LastReading::default(),

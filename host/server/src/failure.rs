@@ -91,6 +91,16 @@ impl Failure {
         matches!(self, Self::Unknown(Why { retry: Some(_), .. }))
     }
 
+    /// Restates the failure of an attempt to retry `first`. It says nothing about the earlier copies.
+    pub(crate) fn of_retry(self, first: &Self) -> Self {
+        match (self, first) {
+            (Self::Refused(why), Self::Unknown(first)) => {
+                Effect::MayStill.after(Why { retry: first.retry.clone(), ..why })
+            }
+            (failure, _) => failure,
+        }
+    }
+
     pub(crate) fn retry(&self) -> Option<&Retry> {
         let Self::Unknown(why) = self else { return None };
         why.retry.as_deref()

@@ -130,7 +130,9 @@ impl<M: ThreadMachine> Handle<M> {
     /// once, however often and at whichever member it is retried. Unless the failure
     /// [can be retried](Failure::can_retry), it is returned as it is.
     pub fn retry(&self, failure: &Failure) -> Pending<M::Response> {
-        self.begin(Submission::retry(failure), Some(1))
+        let first = failure.clone();
+        let pending = self.begin(Submission::retry(failure), Some(1));
+        pending.map(move |outcome| outcome.map_err(|failure| failure.of_retry(&first)))
     }
 
     fn begin(

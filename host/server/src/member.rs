@@ -62,7 +62,7 @@ use maintenance::moving::Moving;
 use node_clock::NodeClock;
 use port::Port;
 use reorder::Reorder;
-pub(crate) use requests::commands::{Commands, MAX_IN_FLIGHT};
+pub(crate) use requests::commands::Commands;
 use requests::downloads::Downloads;
 use requests::forward::Forwarder;
 use requests::opener::Opener;

@@ -316,7 +316,8 @@ fn another_client_goes_on_with_an_abandoned_command() {
     assert_eq!(outcome, Outcome::Applied { entry: entry(9), response: b"once" });
     assert_eq!(third.ticket(), None);
     third.command(b"two").unwrap();
-    assert_eq!(asked(&mut third).wanted, command(2, b"two"));
+    assert_eq!(asked(&mut third).wanted, Wanted::Open, "the next number may be another lane's");
+    assert_ne!(third.id(), first.id());
 }
 
 #[test]

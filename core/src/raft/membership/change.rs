@@ -269,6 +269,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if recruits().next().is_none() {
             return;
         }
+        #[cfg(feature = "alloc")]
+        for recruit in recruits() {
+            if let Some(peer) = self.unconfirmed_peer(recruit)
+                && self.is_in_step(recruit.member)
+            {
+                self.unconfirmed_recruits.insert(peer);
+            }
+        }
         let is_ready = |listed: &&Member| {
             self.is_in_step(listed.member) && self.may_vote(listed) && self.is_approved(listed)
         };
@@ -289,7 +297,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     #[cfg(feature = "alloc")]
     fn is_approved(&self, recruit: &Member) -> bool {
-        recruit.is_witness() || self.approval.is_none_or(|it| it == Some(recruit.member))
+        let is_wanted = self.approval.is_none_or(|it| it == Some(recruit.member));
+        recruit.is_witness() || is_wanted && self.unconfirmed_peer(recruit).is_none()
     }
 
     #[cfg(not(feature = "alloc"))]

@@ -4,6 +4,7 @@ use rand_core::Rng;
 
 use crate::configuration::{Member, Part};
 use crate::log::Memory;
+use crate::peer_set::PeerSet;
 use crate::raft::Raft;
 use crate::raft::role::Role;
 use crate::seal::Seal;
@@ -62,6 +63,35 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     pub(crate) fn take_small_member(&mut self) -> bool {
         core::mem::take(&mut self.is_small_member_waiting)
+    }
+
+    /// While this is set, a server gets no vote until it has confirmed that it applies wide sessions.
+    /// One that does not would catch up, and then stop.
+    pub(crate) const fn need_wide_recruits(&mut self, is_needed: bool) {
+        self.needs_wide_recruits = is_needed;
+    }
+
+    /// The link of a recruit that lacks this confirmation.
+    pub(in crate::raft) fn unconfirmed_peer(&self, recruit: &Member) -> Option<usize> {
+        let is_needed = self.needs_wide_recruits && !recruit.is_witness();
+        let peer = self.peer_of(recruit.member).filter(|_| is_needed)?;
+        (self.links.get(peer)?.wide_incarnation != recruit.member.incarnation).then_some(peer)
+    }
+
+    pub(crate) fn has_unconfirmed_recruits(&self) -> bool {
+        self.unconfirmed_recruits != PeerSet::EMPTY
+    }
+
+    /// The recruits to ask for it.
+    pub(crate) const fn take_unconfirmed_recruits(&mut self) -> PeerSet {
+        core::mem::replace(&mut self.unconfirmed_recruits, PeerSet::EMPTY)
+    }
+
+    pub(crate) fn confirm_wide(&mut self, member: MemberId) {
+        if let Some(link) = self.peer_of(member).and_then(|peer| self.links.get_mut(peer)) {
+            link.wide_incarnation = member.incarnation;
+            self.advance_configuration();
+        }
     }
 
     /// How many bytes of entries may be in flight to one follower.

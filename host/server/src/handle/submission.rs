@@ -16,6 +16,8 @@ pub struct Submission {
     pub(crate) substitute: Option<Vec<u8>>,
     /// The command that belongs to a ticket, if it is too long to be in it.
     pub(crate) long: Option<Vec<u8>>,
+    /// The calls among which it keeps its order, if any.
+    pub(crate) order: Option<Order>,
     pub(crate) limit: Option<Duration>,
     pub(crate) needs_copies: bool,
 }
@@ -29,6 +31,14 @@ pub(crate) enum Kind {
     Ticket,
     /// A query for the leader.
     Renewal,
+}
+
+/// A retry is no predecessor for a new command: if it took effect long ago, it would let that command
+/// pass all earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Order {
+    Commands,
+    Retries,
 }
 
 impl Kind {
@@ -82,7 +92,7 @@ impl Submission {
     /// Retries the command that has failed so. Any other failure stays as it is.
     pub(crate) fn retry(failure: &Failure) -> Result<Self, Failure> {
         let Retry { ticket, long } = failure.retry().ok_or_else(|| failure.clone())?.clone();
-        Ok(Self { long, ..Self::resume(ticket) })
+        Ok(Self { long, order: Some(Order::Retries), ..Self::resume(ticket) })
     }
 
     pub(crate) const fn of(kind: Kind, bytes: Vec<u8>) -> Self {
@@ -92,6 +102,7 @@ impl Submission {
             epoch: None,
             substitute: None,
             long: None,
+            order: if matches!(kind, Kind::Ordered) { Some(Order::Commands) } else { None },
             limit: None,
             needs_copies: true,
         }

@@ -1,8 +1,9 @@
 //! Clients of a service in processes that are not members.
 
 use std::marker::PhantomData;
-use std::sync::mpsc::{Sender, channel};
-use std::time::Duration;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 
 use super::Service;
@@ -22,13 +23,27 @@ use crate::session::{Job, Session};
 /// Its commands are applied in the order of the calls, with many in flight, and its clones share one
 /// thread. Each may take 10 seconds. To read, send a command that changes nothing.
 pub struct Remote<S: Service> {
-    thread: SessionThread,
+    thread: Arc<SessionThread>,
     service: PhantomData<fn() -> S>,
 }
 
 /// The thread that has a remote's session. It ends with the last clone.
-#[derive(Clone)]
-struct SessionThread(Sender<Job>);
+struct SessionThread {
+    jobs: Sender<Job>,
+    /// It is dropped after the sender, which ends the thread.
+    _farewell: Farewell,
+}
+
+/// Gives the thread a moment to close its session, since the process may be about to exit.
+struct Farewell(Mutex<Receiver<()>>);
+
+impl Drop for Farewell {
+    fn drop(&mut self) {
+        if let Ok(ended) = self.0.get_mut() {
+            let _or_busy = ended.recv_timeout(FAREWELL);
+        }
+    }
+}
 
 impl<S: Service> Remote<S> {
     /// Creates a client of some or all members, listed as for [`members`](crate::Server::members). It
@@ -53,7 +68,10 @@ impl<S: Service> Remote<S> {
     /// # Errors
     /// If no thread is available.
     pub fn with_session(session: Session) -> io::Result<Self> {
-        Ok(Self { thread: SessionThread::spawn(session.named(S::NAME))?, service: PhantomData })
+        Ok(Self {
+            thread: Arc::new(SessionThread::spawn(session.named(S::NAME))?),
+            service: PhantomData,
+        })
     }
 
     /// Applies a command once on every member, and returns the response.
@@ -66,7 +84,8 @@ impl<S: Service> Remote<S> {
     /// Finds out what became of a command whose outcome is unknown. See
     /// [`Handle::retry`](crate::Handle::retry).
     pub fn retry(&self, failure: &Failure) -> Pending<S::Response> {
-        self.thread.submit(Submission::retry(failure)).map(|reply| reply?.response::<S>())
+        let (first, pending) = (failure.clone(), self.thread.submit(Submission::retry(failure)));
+        pending.map(move |reply| reply.map_err(|failure| failure.of_retry(&first))?.response::<S>())
     }
 }
 
@@ -85,15 +104,21 @@ impl SessionThread {
     fn spawn(session: Session) -> io::Result<Self> {
         let (jobs, queue) = channel::<Job>();
         let thread = thread::Builder::new().name("remote".to_owned());
-        thread.spawn(move || session.serve(&queue))?;
-        Ok(Self(jobs))
+        let (running, ended) = channel();
+        thread.spawn(move || {
+            session.serve(&queue);
+            drop(running);
+        })?;
+        Ok(Self { jobs, _farewell: Farewell(Mutex::new(ended)) })
     }
 
     fn submit(&self, submission: Result<Submission, Failure>) -> Pending<Reply> {
         let (promise, pending) = Pending::new(Failure::Unknown);
         let done = |ending: Ending<'_>| promise.keep(submitted::response(ending, Some(1)));
         let panicked = |_| Failure::refused("the client has panicked");
-        match submission.and_then(|it| self.0.send((it, Box::new(done))).map_err(panicked)) {
+        match submission
+            .and_then(|it| self.jobs.send((it, Box::new(done), Instant::now())).map_err(panicked))
+        {
             Ok(()) => pending,
             Err(failure) => Pending::ready(Err(failure)),
         }
@@ -117,7 +142,7 @@ impl Session {
 
 impl<S: Service> Clone for Remote<S> {
     fn clone(&self) -> Self {
-        Self { thread: self.thread.clone(), service: PhantomData }
+        Self { thread: Arc::clone(&self.thread), service: PhantomData }
     }
 }
 
@@ -128,3 +153,4 @@ impl<S: Service> fmt::Debug for Remote<S> {
 }
 
 const LIMIT: Duration = Duration::from_secs(10);
+const FAREWELL: Duration = Duration::from_millis(20);

@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 use std::sync::mpsc::Receiver;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coracle::internal::message::Answer;
 use coracle::internal::{ClientInternals, SessionKind};
@@ -16,15 +16,16 @@ use rand_core::SeedableRng;
 use super::Session;
 use super::link::{PACE, Received};
 use crate::addressing::loopback;
-use crate::failure::{Failure, ended, formed_anew, not_started};
+use crate::failure::{Failure, Reason, Why, ended, formed_anew, not_started};
 use crate::handle::request::Done;
 use crate::handle::submission::Submission;
-use crate::member::{Commands, MAX_IN_FLIGHT};
+use crate::member::Commands;
 use crate::platform::ticks;
 use crate::stream::Replies;
 use crate::transfer::Echo;
 
-pub type Job = (Submission, Done);
+/// A command, and when it was called for.
+pub type Job = (Submission, Done, Instant);
 
 /// The server that takes the commands: the leader, or a member that forwards them.
 struct Target {
@@ -39,7 +40,7 @@ impl Session {
     pub(crate) fn serve(mut self, jobs: &Receiver<Job>) {
         let random = ChaCha8Rng::from_rng(&mut self.link.random);
         let mut commands = Commands::new(loopback(0), ticks(self.limits.write), random);
-        let mut target: Option<Target> = None;
+        let (mut target, mut min_search): (Option<Target>, _) = (None, MIN_SEARCH);
         loop {
             let first = if commands.is_idle() { jobs.recv().ok() } else { None };
             if first.is_none() && commands.is_idle() {
@@ -47,8 +48,8 @@ impl Session {
             }
             let now = self.link.ticks();
             commands.tell_time(now);
-            for (submission, done) in first.into_iter().chain(jobs.try_iter()) {
-                commands.add(submission, done, now);
+            for (submission, done, called_at) in first.into_iter().chain(jobs.try_iter()) {
+                commands.add(submission, done, now.since(ticks(called_at.elapsed())));
             }
             target.take_if(|it| commands.wants_session() || now.since(it.heard_at) > it.patience);
             match &mut target {
@@ -58,7 +59,15 @@ impl Session {
                     }
                 }
                 None if commands.is_idle() => {}
-                None => target = self.find_target(&mut commands),
+                None => {
+                    target = self.find_target(&mut commands, min_search);
+                    // Each search starts afresh, and must outlast a round trip.
+                    min_search = if target.is_some() {
+                        MIN_SEARCH
+                    } else {
+                        (2 * min_search).min(4 * MIN_SEARCH)
+                    };
+                }
             }
         }
         if commands.has_parked() {
@@ -88,19 +97,28 @@ impl Session {
         }
     }
 
-    /// Opens or checks the session. If that fails, so do all commands.
-    fn find_target(&mut self, commands: &mut Commands) -> Option<Target> {
+    /// Opens or checks the session. If that fails, so do the commands whose time is up.
+    fn find_target(&mut self, commands: &mut Commands, least: Duration) -> Option<Target> {
         let began = self.link.ticks();
         // The replies to the commands keep coming.
         self.link.kept = Some(Vec::new());
-        let opened = self.open_wide();
+        let left = commands.expires_at().unwrap_or(Ticks::NEVER).since(began);
+        let limit = Duration::from_micros(left.0).max(least).min(self.limits.write);
+        let opened = self.open_wide(limit);
         let kept = self.link.kept.take().unwrap_or_default();
         for (from, datagram) in kept {
             deliver(commands, from, &datagram);
         }
         let now = self.link.ticks();
         if let Err(failure) = opened {
-            commands.fail_all(&failure.without_effect().into());
+            match self.timeout.as_mut().filter(|_| failure.reason() == Reason::Timeout) {
+                Some(timeout) => {
+                    timeout.limit = self.limits.write;
+                    let why = Why::from(&*timeout);
+                    commands.give_up(now, &|_| why.clone());
+                }
+                None => commands.fail_all(&failure.without_effect().into()),
+            }
             return None;
         }
         let grant = self.client.grant();
@@ -111,12 +129,12 @@ impl Session {
         Some(Target { at: self.answered_at?, patience, heard_at: now })
     }
 
-    fn open_wide(&mut self) -> Result<(), Failure> {
+    fn open_wide(&mut self, limit: Duration) -> Result<(), Failure> {
         // A cluster with another name would not answer at all.
         self.check_name()?;
         let before = self.epoch;
         self.client.for_new_operation().open(SessionKind::Wide).map_err(not_started)?;
-        self.finish(self.limits.write, |outcome| match outcome {
+        self.finish(limit, |outcome| match outcome {
             Outcome::Answered { .. } => Ok(()),
             other => Err(ended(&other)),
         })?;
@@ -137,4 +155,8 @@ fn deliver(commands: &mut Commands, from: SocketAddr, datagram: &[u8]) -> bool {
 
 /// The thread cannot wait for its socket and for new commands at once.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// A shorter search could not tell why it has failed.
+const MIN_SEARCH: Duration = Duration::from_millis(500);
+/// Many remotes share the leader's pending requests, and the lanes that every member keeps.
+const MAX_IN_FLIGHT: usize = 256;
 const MAX_PATIENCE: Ticks = Ticks(1_000_000);

@@ -30,10 +30,9 @@ use upload::{MAX_GUESS, Upload};
 pub struct LongClient {
     client: Box<HostClient>,
     transfer: Box<Transfer>,
-    /// Whether it has issued a ticket for its last command, or resumed that from one. Another client
-    /// may then be using the same id and session.
+    /// Whether it has issued a ticket for its last command. Another client may then be using the same
+    /// id and session.
     has_issued: AtomicBool,
-    has_resumed: bool,
 }
 
 /// The state beside the core's client.
@@ -74,19 +73,14 @@ pub struct TooLong {
 impl LongClient {
     pub fn new(client: Box<HostClient>) -> Self {
         let transfer = Box::new(Transfer::new(Ticks(0)));
-        Self { client, transfer, has_issued: AtomicBool::new(false), has_resumed: false }
+        Self { client, transfer, has_issued: AtomicBool::new(false) }
     }
 
     /// The core's client, ready to start a new operation. After a ticket, the session stays with the
     /// issuer, whose new requests get numbers that no resumer uses.
     pub fn for_new_operation(&mut self) -> &mut HostClient {
-        if self.client.is_idle() {
-            if std::mem::take(self.has_issued.get_mut()) {
-                self.client.skip_numbers();
-            }
-            if std::mem::take(&mut self.has_resumed) {
-                self.client.leave_session();
-            }
+        if self.client.is_idle() && std::mem::take(self.has_issued.get_mut()) {
+            self.client.skip_numbers();
         }
         &mut self.client
     }
@@ -113,7 +107,6 @@ impl LongClient {
     /// Resends a ticket's command in its own session.
     pub fn resume(&mut self, ticket: &Ticket<'_>) -> Result<(), StartError> {
         self.client.resume(ticket)?;
-        self.has_resumed = true;
         self.restart(None);
         Ok(())
     }

@@ -250,6 +250,8 @@ fn a_node_that_was_removed_and_hears_nobody_is_told_what_to_do() {
         remove(sim, 4);
         until_removed(sim, 4);
         (1..=3).for_each(|id| sim.kill(id));
+        // Their last datagrams must not reach it.
+        sim.sleep(Duration::from_secs(1));
         sim.configure(4, |spec| {
             spec.entry = Entry::Forms { peers: Vec::new(), is_first_start: false }
         });

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use coracle::TableLimits;
+use coracle::{Condition, TableLimits};
 use coracle_devices::network::LinkConditions;
 use coracle_machines::store::{Command, Response};
 use coracle_product::{FAIR, Sim, Spec, Trace};
@@ -30,7 +30,7 @@ fn slow(sessions: usize) -> Spec {
     Spec {
         sync: Duration::from_millis(40),
         tables: TableLimits { sessions, pending: 5000 },
-        log: (1 << 20, 1 << 14),
+        log: (16 << 20, 1 << 16),
         window: 128 << 10,
         ..Spec::default()
     }
@@ -222,6 +222,58 @@ fn a_failure_of_the_library_can_be_retried_at_any_member() {
             assert_eq!(wait_for(sim, 2, &awaited(member.retry(&refusal))), Err(refusal));
         });
     }
+}
+
+#[test]
+fn a_retry_at_a_member_that_has_ended_does_not_say_that_nothing_happened() {
+    Sim::test(|sim| {
+        slow_trio(sim, 32);
+        let (member, command) = (sim.handle(2).unwrap(), Command::Delete { key: b"key" });
+        wait_for(sim, 2, &awaited(member.begin_command(&command))).unwrap();
+        let sent = awaited(member.begin_command(&command));
+        sim.serve_handles(2);
+        sim.kill(2);
+        let failure = sent.try_recv().unwrap().unwrap_err();
+        let again = awaited(member.retry(&failure)).try_recv().unwrap().unwrap_err();
+        assert!(again.can_retry() && again.reason() == Reason::Ended, "{again}");
+        let retried = awaited(sim.handle(3).unwrap().retry(&again));
+        assert_eq!(wait_for(sim, 3, &retried), Ok(Response::Deleted(false)));
+    });
+}
+
+#[test]
+fn the_retry_of_an_applied_command_lets_no_later_one_pass_an_earlier_one() {
+    Sim::test(|sim| {
+        slow_trio(sim, 32);
+        let (member, delete) = (sim.handle(2).unwrap(), Command::Delete { key: b"key" });
+        wait_for(sim, 2, &awaited(member.begin_command(&delete))).unwrap();
+        (1..=3).for_each(|id| sim.hang_disk(id, FOREVER));
+        let failure = wait_for(sim, 2, &awaited(member.begin_command(&delete))).unwrap_err();
+        sim.heal();
+        wait_for(sim, 2, &awaited(member.retry(&failure))).unwrap();
+        let long =
+            direct::encode_change(&Change::new().set("key", vec![7; 100_000]), None).unwrap();
+        let _set = member.begin_command(&decode(&long).unwrap());
+        let _retried = member.retry(&failure);
+        let deleted = awaited(member.begin_command(&delete));
+        assert_eq!(wait_for(sim, 2, &deleted), Ok(Response::Deleted(true)));
+    });
+}
+
+#[test]
+fn a_member_opens_a_new_session_after_a_recovery() {
+    Sim::test(|sim| {
+        sim.cluster(3, &Spec { has_disk: false, ..Spec::default() });
+        let (member, command) = (sim.handle(1).unwrap(), Command::Delete { key: b"key" });
+        wait_for(sim, 1, &awaited(member.begin_command(&command))).unwrap();
+        until_settled(sim);
+        (2..=3).for_each(|id| sim.kill(id));
+        sim.until("node 1 has no leader", || status(sim, 1).leader.is_none());
+        (2..=3).for_each(|id| sim.start(id));
+        sim.until("it has halted", || status(sim, 1).condition == Condition::Halted);
+        sim.client(&[1]).session().found_alone(status(sim, 1).epoch).unwrap();
+        wait_for(sim, 1, &awaited(member.begin_command(&command))).unwrap();
+    });
 }
 
 #[test]

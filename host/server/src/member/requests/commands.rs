@@ -7,6 +7,7 @@
 mod exchange;
 mod lanes;
 mod running;
+mod window;
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -29,6 +30,7 @@ use crate::text::token;
 use crate::transfer::LongClient;
 use lanes::Lanes;
 use running::{End, Running};
+use window::Window;
 
 pub struct Commands {
     /// The address that the clients take for their only server. The caller knows where the leader is.
@@ -50,8 +52,7 @@ pub struct Commands {
     short_bytes: usize,
     /// The place of the command that got the last reply. The next reply is usually for its neighbour.
     answered: usize,
-    /// The most commands in flight.
-    limit: usize,
+    window: Window,
     /// Whether it is known which kind of session to use.
     is_confirmed: bool,
     wide: Option<Wide>,
@@ -94,7 +95,7 @@ impl Queue {
     const fn of(submission: &Submission) -> Self {
         match submission.kind {
             Kind::Renewal => Self::Renewals,
-            Kind::Ordered => Self::Slow,
+            _ if submission.order.is_some() => Self::Slow,
             _ if submission.bytes.len() > SHORT_BYTES => Self::Slow,
             _ if submission.needs_copies => Self::Quick,
             _ => Self::WithoutCopies,
@@ -122,7 +123,7 @@ impl Commands {
             counts: [0; _],
             short_bytes: 0,
             answered: 0,
-            limit: MIN_IN_FLIGHT,
+            window: Window::NEW,
             is_confirmed: false,
             wide: None,
             leader: None,
@@ -197,7 +198,7 @@ impl Commands {
 
     /// Sets how many commands may be in flight.
     pub fn limit(&mut self, limit: usize) {
-        self.limit = limit.clamp(MIN_IN_FLIGHT, MAX_IN_FLIGHT);
+        self.window.limit(limit);
     }
 
     /// Creates a client without a session.
@@ -250,8 +251,9 @@ impl Commands {
         self.give_up(Ticks::NEVER, &|_| why.clone());
     }
 
+    /// Fails the commands whose time is up, for a reason that may name their limit.
     #[inline(never)]
-    fn give_up(&mut self, now: Ticks, why: &dyn Fn(Ticks) -> Why) {
+    pub fn give_up(&mut self, now: Ticks, why: &dyn Fn(Ticks) -> Why) {
         let progress_at = self.progress_at;
         let mut has_failed = false;
         for running in &mut self.running {
@@ -285,17 +287,20 @@ impl Commands {
         if self.next_queue().is_some() {
             return Some(self.now);
         }
+        self.next_request()
+            .into_iter()
+            .chain(self.expires_at())
+            .filter(|at| *at != Ticks::NEVER)
+            .min()
+    }
+
+    /// When the next command times out.
+    pub fn expires_at(&self) -> Option<Ticks> {
         let queued = self.queues.iter().zip(self.moved_at).filter_map(|(queue, moved_at)| {
             queue.front().map(|(_, caller)| caller.deadline(self.progress_at.max(moved_at)))
         });
         let callers = self.running.iter().flat_map(|running| &running.caller);
-        let limits = callers.map(|caller| caller.deadline(self.progress_at));
-        self.next_request()
-            .into_iter()
-            .chain(limits)
-            .chain(queued)
-            .filter(|at| *at != Ticks::NEVER)
-            .min()
+        callers.map(|caller| caller.deadline(self.progress_at)).chain(queued).min()
     }
 
     /// The long command that one of these clients has offered in the request with this number.
@@ -334,7 +339,7 @@ impl Commands {
 
     /// Whether this queue has a command, and there is room for it.
     fn may_start(&self, queue: Queue) -> bool {
-        let (limit, count) = (self.limit, self.counts[queue as usize]);
+        let (limit, count) = (self.window.get(), self.counts[queue as usize]);
         let has_session = self.running.len() - self.counts[Queue::Renewals as usize] < limit;
         match queue {
             _ if !self.has_queued(queue) => false,
@@ -408,10 +413,15 @@ impl Commands {
             if ended.end == End::Parked {
                 self.pace.on_timeout();
             }
-            if ended.end == End::Answered {
+            if let End::Answered(response_bytes) = ended.end {
                 self.moved_at[ended.queue as usize] = self.now;
                 if ended.queue != Queue::Renewals {
                     self.pace.on_answered(ended.length, ended.started_at, self.now);
+                    self.window.on_answered(response_bytes, self.now);
+                }
+                // Requests that are padded for a long response cannot be bundled.
+                if response_bytes <= SHORT_RESPONSE_BYTES && ended.lane.is_some() {
+                    ended.client.expect_short_response();
                 }
             }
             if let (Some((grant, lane)), Some(wide)) = (ended.lane, &mut self.wide)
@@ -479,7 +489,5 @@ pub fn no_answer(limit: Ticks, leader: Option<NodeId>) -> Why {
 
 /// The most renewals in flight.
 const RENEWALS: usize = 128;
-/// One command is for the ordered and long ones, and one for the rest.
-const MIN_IN_FLIGHT: usize = 2;
-/// The other lanes keep the commands whose outcome is unknown.
-pub const MAX_IN_FLIGHT: usize = 1024;
+/// What a request is padded for at first.
+const SHORT_RESPONSE_BYTES: usize = 64;

@@ -25,6 +25,8 @@ struct Told {
     /// none runs in a circle between nodes that take each other for the leader.
     number: u64,
     is_forwarded: bool,
+    /// A bitmap of the 63 numbers before that which have not come yet. A stream has many in flight.
+    overtaken: u64,
     /// The number of the request with which it last changed its address, or zero.
     first: u64,
     /// How many more replies are passed back. Two nodes can each take the other for the client, and
@@ -35,7 +37,20 @@ struct Told {
 impl Told {
     fn after(self, earlier: &Self) -> Self {
         let first = if self.address == earlier.address { earlier.first } else { self.number };
-        Self { first, replies_left: earlier.replies_left, ..self }
+        let step = u32::try_from(self.number - earlier.number).unwrap_or(u32::MAX);
+        let overtaken = !((!earlier.overtaken).unbounded_shl(step) | 1);
+        Self { first, overtaken, replies_left: earlier.replies_left, ..self }
+    }
+
+    /// Whether to pass on a request that is not the newest.
+    fn takes_late(&mut self, from: Endpoint, number: u64) -> bool {
+        let bit = u32::try_from(self.number - number).map_or(0, |age| 1_u64.unbounded_shl(age));
+        let is_taken = self.is_forwarded && self.address == from && self.overtaken & bit != 0;
+        if is_taken {
+            self.overtaken &= !bit;
+            self.expect_replies();
+        }
+        is_taken
     }
 
     fn expect_replies(&mut self) {
@@ -45,8 +60,8 @@ impl Told {
 
 impl Forwarder {
     /// No client was told yet.
-    pub fn new() -> Self {
-        Self { clients: Vec::with_capacity(CLIENTS) }
+    pub const fn new() -> Self {
+        Self { clients: Vec::new() }
     }
 
     /// Whether this request is for the leader and to be passed on. If it is not, its client is
@@ -79,12 +94,13 @@ impl Forwarder {
             at: now,
             number,
             is_forwarded: false,
+            overtaken: 0,
             first: 0,
             replies_left: 0,
         };
         let known = self.clients.iter_mut().find(|known| known.client == client);
         match known {
-            Some(known) if number <= known.number => false,
+            Some(known) if number <= known.number => known.takes_late(from, number),
             Some(known) if now.since(known.at) < WINDOW => {
                 *known = Told { at: known.at, is_forwarded: true, ..told.after(known) };
                 known.expect_replies();
@@ -133,8 +149,8 @@ impl Forwarder {
     }
 }
 
-/// How many clients are remembered.
-const CLIENTS: usize = 64;
+/// How many clients are remembered. Each lane of a wide session counts as one.
+const CLIENTS: usize = 1024;
 /// A request may be answered several times, and a transfer has many steps in flight.
 const REPLIES_PER_REQUEST: u16 = 8;
 const MAX_REPLIES: u16 = 4096;
@@ -218,6 +234,17 @@ mod tests {
         }
         assert!(forwarder.takes(here, &request(9, 6, Want::Open), false, Ticks(0)));
         assert!(!forwarder.takes(here, &request(9, 6, Want::Open), false, Ticks(0)));
+    }
+
+    #[test]
+    fn a_request_that_was_overtaken_is_passed_on_once_too() {
+        let (mut forwarder, here) = (Forwarder::new(), loopback(1).into());
+        let takes =
+            |number| forwarder.takes(here, &request(9, number, Want::Open), false, Ticks(0));
+        assert_eq!(
+            [1, 4, 2, 2, 1, 5, 3, 4].map(takes),
+            [false, true, true, false, false, true, true, false]
+        );
     }
 
     #[test]

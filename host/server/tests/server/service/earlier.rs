@@ -118,7 +118,7 @@ fn a_service_switches_to_wide_sessions_once_all_members_are_upgraded() {
     let site = Site::new::<3>();
     let [mut one, two, three] = [1, 2, 3].map(|id| Earlier::start("stock", &site, id));
     assert_eq!(one.ask("1"), "Ok((1, None))");
-    let (remote, mut total) = (Remote::<Stock>::connect(&site.list()).unwrap(), 1);
+    let (remote, mut total) = (Remote::<Stock>::connect(site.list()).unwrap(), 1);
     let mut add_many = || {
         let pending: Vec<_> = (0..20).map(|_| remote.command(Order::Add(1))).collect();
         for response in pending {

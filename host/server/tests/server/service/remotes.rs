@@ -2,6 +2,8 @@
 
 use std::sync::mpsc::{Sender, channel};
 
+use coracle_server::internal::limits::RESPONSE_BYTES;
+
 use super::*;
 
 fn numbers(node: &ServiceHandle<Jobs>) -> Vec<Value> {
@@ -62,4 +64,40 @@ fn a_command_that_has_timed_out_is_retried_without_a_second_effect() {
     assert_eq!(steady.retry(&failure).wait(), Ok(None));
     assert_eq!(two.retry(&failure).wait(), Ok(None));
     assert_eq!(numbers(&one), [json!("once")]);
+}
+
+#[test]
+fn more_long_responses_than_sessions_keep_all_arrive() {
+    let site = Site::new::<1>();
+    let [node] = site.start::<Long, 1>();
+    let remote = Remote::<Long>::with_session(site.session()).unwrap();
+    let count = RESPONSE_BYTES / 500_000 * 3 / 2;
+    let all: Vec<_> = (0..count).map(|_| remote.command(500_000)).collect();
+    assert!(all.into_iter().all(|it| it.wait().unwrap().len() == 500_000));
+    assert_eq!(node.read(|long| long.0).wait(), Ok(count));
+}
+
+#[test]
+fn many_long_commands_pass_through_a_follower() {
+    let site = Site::new::<3>();
+    let nodes = site.start::<Jobs, 3>();
+    lead(&nodes[0], 1);
+    let remote = Remote::<Jobs>::with_session(members::session(&site.ports[1..2])).unwrap();
+    let pushes: Vec<_> = (0..300).map(|_| remote.command(push("x".repeat(5000)))).collect();
+    pushes.into_iter().for_each(|pushed| assert_eq!(pushed.wait(), Ok(None)));
+}
+
+/// Counts its commands, and responds with a text of the length that each names.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Long(usize);
+
+impl Service for Long {
+    const NAME: &str = "long";
+    type Command = usize;
+    type Response = String;
+
+    fn apply(&mut self, length: usize) -> String {
+        self.0 += 1;
+        "x".repeat(length)
+    }
 }

@@ -64,10 +64,19 @@ pub const RETRY_MAX: Ticks = Ticks(20 * HEARTBEAT);
 
 /// A node that has not been told to allow anything. The first `founders` places form the cluster.
 pub fn blank<const ROOM: usize>(place: usize, founders: usize) -> Node<Host, 4, ROOM, 16> {
+    incarnation(place, founders, 0)
+}
+
+/// The same after this many restarts.
+pub fn incarnation<const ROOM: usize>(
+    place: usize,
+    founders: usize,
+    restarts: u64,
+) -> Node<Host, 4, ROOM, 16> {
     let (mut options, mut others) = options(place);
     options.is_joining = place >= founders;
     others.retain(|id| id.0 as usize <= founders && place < founders);
-    let random = Random::new(options.id.0.into());
+    let random = Random::new(u64::from(options.id.0) + 100 * restarts);
     let raft = Raft::new(&options, &others, Array::zeroed(), random, Checksum).unwrap();
     Node::new(raft, VolatileSnapshots::new(vec![0; 100_000], vec![0; 100_000]), Counter(0))
 }

@@ -1,9 +1,12 @@
 //! When a cluster switches to wide sessions, and how it makes room for a board.
 
 use coracle::internal::{ClientInternals, Lane, NodeInternals, SessionKind};
-use coracle::{Address, Change, ChangeError, Destination, Event, Node, NodeId, RoleName, Ticks};
+use coracle::{
+    Address, Change, ChangeError, Destination, Event, LongLimits, Node, NodeId, Part, RoleName,
+    Ticks,
+};
 
-use super::setup::{End, Host, Servers, blank};
+use super::setup::{End, Host, Servers, blank, incarnation};
 use crate::support::cluster::{HEARTBEAT, LATENCY};
 
 #[test]
@@ -75,6 +78,22 @@ fn a_client_gets_a_plain_session_before_the_switch_and_a_wide_one_after_it() {
     assert_eq!(servers.in_lane(asker.grant().unwrap(), Lane::new(0)), End::Applied(2));
     assert_eq!(servers.command(&mut plain), End::Applied(3));
     assert_eq!(plain.command_id(), Some((session, 2)));
+}
+
+/// An earlier version would store the log, get the vote, and then stop at the switch.
+#[test]
+fn after_the_switch_a_new_server_gets_its_vote_only_once_it_confirms() {
+    let (mut servers, mut node) = (Servers::wide(), incarnation(2, 3, 1));
+    node.allow_long_commands(LongLimits::new(50_000, 2500));
+    node.pause_applying(true);
+    let member = node.raft().member();
+    servers.nodes.nodes[2] = Some(node);
+    for part in [Part::Recruit, Part::Voter] {
+        servers.nodes.pass(100 * HEARTBEAT);
+        let members = &servers.nodes.node(0).raft().configuration().members;
+        assert_eq!(members.iter().find(|it| it.member == member).unwrap().part, part);
+        servers.nodes.node(2).pause_applying(false);
+    }
 }
 
 /// A third member with four sessions, which the test drives itself.

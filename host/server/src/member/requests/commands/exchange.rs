@@ -7,7 +7,6 @@ use coracle::{ClientId, Ticks};
 
 use super::running::Running;
 use super::{Commands, QUEUES, Queue, Wide};
-use crate::handle::submission::Kind;
 use crate::limits::DATAGRAM_BYTES;
 use crate::stream::{Rank, Replies, is_short_command, stream_client};
 
@@ -23,7 +22,11 @@ impl Commands {
                 continue;
             }
             (self.answered, is_known) = (place, true);
+            let busy = running.client.counters().busy;
             let received = running.client.receive(from, datagram);
+            if running.client.counters().busy != busy {
+                self.window.on_busy(running.started_at, self.now);
+            }
             if running.client.take_progress().is_some() {
                 (self.progress_at, running.mark) = (self.now, None);
             }
@@ -84,27 +87,29 @@ impl Commands {
 
     /// Polls the commands from this place on, in order.
     pub(super) fn poll_running(&mut self, from: usize, send: &mut dyn FnMut(&[u8])) {
-        // The last ordered command that has not ended.
-        let mut before: Option<usize> = None;
+        // In each order, the last command that has not ended.
+        let mut before = [None; 2];
         for place in 0..self.running.len() {
+            let order = self.running[place].submission.order.map(|order| order as usize);
             if place >= from && self.running[place].mark.is_none() {
-                self.poll_one(place, before, send);
+                self.poll_one(place, order.and_then(|order| before[order]), send);
             }
-            let running = &self.running[place];
-            if running.submission.kind == Kind::Ordered && running.caller.is_some() {
-                before = Some(place);
+            if let Some(order) = order.filter(|_| self.running[place].caller.is_some()) {
+                before[order] = Some(place);
             }
         }
         self.remove_ended(from);
     }
 
     fn poll_one(&mut self, place: usize, before: Option<usize>, send: &mut dyn FnMut(&[u8])) {
-        if self.running[place].submission.kind == Kind::Ordered {
+        if self.running[place].submission.order.is_some() {
             // The predecessor has no id until its session is open.
             let after = before.map(|before| self.running[before].client.command_id());
             let running = &mut self.running[place];
             running.is_blocked = after == Some(None) && running.client.command_id().is_some();
-            running.client.order_after(after.flatten());
+            // A command that is retried twice must not wait for itself.
+            let own = running.client.command_id();
+            running.client.order_after(after.flatten().filter(|after| Some(*after) != own));
         }
         let running = &self.running[place];
         if running.is_blocked || !self.may_send() && self.needs_window(running) {

@@ -37,7 +37,8 @@ pub struct Running {
 pub enum End {
     /// Nothing, or it has not ended.
     Other,
-    Answered,
+    /// With a response of this many bytes.
+    Answered(usize),
     /// The session may have ended.
     Expired,
     /// The command may still be retried.
@@ -60,7 +61,8 @@ impl Running {
                 Some(ClientEvent::Send { datagram, .. }) => self.mark = send(datagram),
                 Some(ClientEvent::Finished { epoch, outcome, .. }) => {
                     self.end = match outcome {
-                        Outcome::Applied { .. } | Outcome::Answered { .. } => End::Answered,
+                        Outcome::Applied { response: bytes, .. }
+                        | Outcome::Answered { answer: bytes, .. } => End::Answered(bytes.len()),
                         Outcome::SessionExpired | Outcome::EpochEnded => End::Expired,
                         _ => End::Other,
                     };
@@ -85,8 +87,11 @@ impl Running {
         }
     }
 
-    /// Cancels the command, and tells its caller.
+    /// Cancels the command and tells its caller, unless its outcome has just arrived.
     pub fn fail(&mut self, why: Why) {
+        if self.client.is_finished() {
+            self.poll(&mut |_| None);
+        }
         let Some(caller) = self.caller.take() else { return };
         if self.client.cancel() == Fate::NothingHappened {
             return (caller.done)(Ending::Failed(Failure::Refused(why), None));
