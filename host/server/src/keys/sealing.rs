@@ -29,6 +29,8 @@ pub struct Sealing<const CLIENTS: usize> {
     waiting: Vec<Waiting>,
     /// A client's last handshake with each server, unless that was long ago.
     met: Vec<(SocketAddr, Ticks)>,
+    /// The server with which a client has begun a handshake, until that ends.
+    greeted: Option<SocketAddr>,
 }
 
 /// The sealing of a member, with a table of clients.
@@ -103,6 +105,7 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
             outgoing,
             waiting,
             met: Vec::new(),
+            greeted: None,
         })
     }
 
@@ -136,7 +139,14 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
         greeting.iter().for_each(|greeting| transmit(to.at, greeting));
         // A known member that needs another handshake may have restarted. Its new process cannot
         // open this datagram, so it is sent again after the handshake.
-        let may_be_lost = greeting.is_some() && to.id.is_some();
+        // Any receiver drops one that the end of a handshake overtakes.
+        let may_be_lost = match to.id {
+            Some(_) => greeting.is_some(),
+            None => self.greeted == Some(to.at.remote) && !is_new,
+        };
+        if is_new && to.id.is_none() {
+            self.greeted = Some(to.at.remote);
+        }
         if self.seal(to, datagram, transmit) && !may_be_lost {
             return;
         }
@@ -218,6 +228,7 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
             Opened::Met(met) => Some(met),
         };
         if CLIENTS == 0 && met.is_some() {
+            self.greeted.take_if(|server| *server == from.remote);
             self.met.retain(|(server, at)| *server != from.remote && now.since(*at) < TRUST);
             self.met.push((from.remote, now));
         }
