@@ -7,7 +7,8 @@
 //!
 //! - Without loss the window doubles, up to what is delivered in two of the shortest round trips,
 //!   plus a short queue.
-//! - After a loss it *rests* a little below what was delivered, and then probes with twice that.
+//! - After a loss it *rests* a little below what was delivered, and then probes with twice that,
+//!   or with half as much again if the loss was heavy and there is none at rest.
 //! - If the probe loses no larger share than the rest did, the loss is random, and the window keeps
 //!   growing. Otherwise the path is full, and the next rest is twice as long.
 
@@ -31,6 +32,8 @@ pub struct Congestion {
     is_draining: bool,
     /// The consecutive probes that have found the path full.
     failures: u8,
+    /// Whether the last of them lost a large share.
+    has_overflowed: bool,
     /// When a datagram entered the empty network; `NEVER` once there is a reply.
     woke_at: Ticks,
     /// The round trip without a queue of ours.
@@ -79,6 +82,7 @@ impl Congestion {
         rest: 0,
         is_draining: false,
         failures: 0,
+        has_overflowed: false,
         woke_at: Ticks::NEVER,
         shortest: Ticks::NEVER,
     };
@@ -189,13 +193,17 @@ impl Congestion {
                 self.random_loss = usual.midpoint(loss);
             }
             self.rest = if is_lossy { self.rest / 2 } else { self.rest - 1 };
-            if self.rest > 0 { window } else { window.saturating_mul(2) }
+            // A doubling tells random loss from a full path, but on that it costs a window of repeats.
+            let is_full = self.has_overflowed && self.random_loss <= WHOLE / 64;
+            let step = if is_full { window / 2 } else { window };
+            if self.rest > 0 { window } else { window.saturating_add(step) }
         } else if !is_lossy || is_random && limit > window {
             self.failures = 0;
             window.saturating_mul(2)
         } else {
             (self.rest, self.is_draining) = (SHORTEST_REST << self.failures, true);
             self.failures = MAX_DOUBLINGS.min(self.failures + 1);
+            self.has_overflowed = loss > WHOLE / 16;
             let fits = delivered.min(window);
             fits - fits / 8
         };

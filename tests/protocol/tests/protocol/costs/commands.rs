@@ -21,10 +21,10 @@ fn members_that_keep_up() {
         ("one by one", load(200, 1, CALM), [4040, 156, 500]),
         ("one by one, with loss", load(200, 1, LOSSY), [4438, 189, 500]),
         ("together", load(2000, 40, CALM), [1140, 530, 250]),
-        ("together, with loss", load(2000, 40, LOSSY), [1970, 858, 250]),
+        ("together, with loss", load(2000, 40, LOSSY), [2048, 888, 250]),
         ("together, with much loss", load(500, 40, BAD), [832, 341, 300]),
         ("together, far away", load(2000, 40, FAR), [2530, 697, 12_874]),
-        ("together, shuffled", load(2000, 40, SHUFFLED), [2758, 834, 1365]),
+        ("together, shuffled", load(2000, 40, SHUFFLED), [2702, 837, 1365]),
         ("together, on a narrow path", load(2000, 40, NARROW), [3920, 1130, 1000]),
     ];
     keep_to_budgets(&cases, |load, seed| {
@@ -37,7 +37,7 @@ fn members_that_keep_up() {
 fn a_member_that_was_away_for_half_of_them() {
     let cases = [
         ("calm", load(1000, 10, CALM), [1795, 399, 250]),
-        ("with loss", load(1000, 10, LOSSY), [2153, 511, 450]),
+        ("with loss", load(1000, 10, LOSSY), [2154, 513, 400]),
         ("far away", load(1000, 10, FAR), [6596, 1765, 25_374]),
         ("shuffled", load(1000, 10, SHUFFLED), [3274, 958, 2564]),
         ("on a narrow path", load(1000, 10, NARROW), [3080, 766, 8258]),

@@ -25,7 +25,7 @@ fn a_server_that_was_away_for_half_of_them() {
     let cases = [
         ("calm", load(1000, 10, CALM), [1417, 273, 1000]),
         ("with loss", load(1000, 10, LOSSY), [1779, 381, 1250]),
-        ("far away", load(1000, 10, FAR), [5513, 1598, 25_874]),
+        ("far away", load(1000, 10, FAR), [5523, 1600, 25_874]),
         ("shuffled", load(1000, 10, SHUFFLED), [2667, 786, 3414]),
     ];
     keep_to_budgets(&cases, |load, seed| {

@@ -66,7 +66,7 @@ fn the_window_doubles_while_it_is_used() {
 #[test]
 fn on_a_full_path_it_rests_below_what_fits_and_probes_ever_more_rarely() {
     let sizes = Path { holds: 24, ..Path::new() }.rounds(200);
-    assert_eq!(sizes[..10], [4, 8, 16, 32, 21, 21, 21, 21, 42, 21]);
+    assert_eq!(sizes[..10], [4, 8, 16, 32, 21, 21, 21, 21, 31, 21]);
     let probes: Vec<_> = (0..sizes.len()).filter(|round| sizes[*round] > 24).collect();
     assert_eq!(probes, [3, 8, 17, 34, 67, 132, 197]);
 }
