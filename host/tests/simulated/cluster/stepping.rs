@@ -66,8 +66,8 @@ fn a_command_outlasts_an_election_at_the_slow_pace() {
 fn a_command_at_the_slow_pace_is_appended_once() {
     let (mut cluster, _) = quick_cluster(&[]);
     answer(&mut cluster, "pace slow", "the nodes run 40 times slower");
-    // The members, the switch and the session come first.
-    answer(&mut cluster, "add 5", "committed: add 5 (term 1, index 4)");
+    // The members and the session come first, and the switch to wide sessions in between.
+    answer(&mut cluster, "add 5", "committed: add 5 (term 1, index 3)");
     answer(&mut cluster, "add 6", "committed: add 6 (term 1, index 5)");
 }
 
