@@ -6,6 +6,8 @@
 use rand_core::Rng;
 
 use super::quorum::Quorums;
+#[cfg(feature = "alloc")]
+use crate::configuration::Part;
 use crate::configuration::{Configuration, Member, Members, smallest_log};
 use crate::log::{EntryKind, Memory};
 use crate::peer_set::PeerSet;
@@ -121,6 +123,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 #[cfg(feature = "alloc")]
                 {
                     link.small_until = member.may_be_small().then_some(self.configuration.index);
+                    // A voter has confirmed to some leader, or will before the switch.
+                    if member.part == Part::Voter {
+                        link.wide_incarnation = member.member.incarnation;
+                    }
                 }
             }
             named.insert(peer);
