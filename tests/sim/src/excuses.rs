@@ -114,7 +114,7 @@ crate::excuses! {
         "handshakes, elections and snapshots take several round trips";
     DEPOSED_LEADER:
         "up to three more waits for a leader if one was just lost",
-        "a late datagram or jitter can depose it, and a leader whose disk hangs hands over";
+        "a late datagram or jitter can depose it, and a leader hands over if its disk hangs or after a change of the members";
     SPLIT_VOTE:
         "one more election after a split vote on slow links, or as the faults end",
         "yielding cannot rule it out";

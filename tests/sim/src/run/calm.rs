@@ -242,7 +242,20 @@ impl Run {
         let (timing, tick) = (self.plan.timing, self.plan.tick.0);
         let gap = timing.heartbeat.0 * tick + 2 * self.network.conditions.jitter.0;
         let may_have_ended = gap >= timing.election_min.0 * tick || self.has_hung_node_just_led();
-        may_have_ended && self.waits_for_next_leader(Event::AgreementDue)
+        (may_have_ended || self.follows_a_change())
+            && self.waits_for_next_leader(Event::AgreementDue)
+    }
+
+    /// Whether a candidate's log ends with a change of the members that its last leader appended, so
+    /// that this one may just have handed over for that.
+    fn follows_a_change(&self) -> bool {
+        let mut all =
+            self.hosts.iter().filter_map(|host| host.peer.as_ref()).map(|peer| peer.raft());
+        all.any(|raft| {
+            raft.role() == RoleName::Candidate
+                && raft.configuration().index == raft.last().index
+                && raft.last().term.next() == raft.term()
+        })
     }
 
     /// Whether the election gets one more try. Yielding makes split votes rare on slow links, but
