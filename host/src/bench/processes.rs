@@ -1,6 +1,5 @@
 //! The processes under measurement, which are killed on drop.
 
-use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
@@ -137,20 +136,35 @@ pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
     Ok(numbers)
 }
 
-/// Sums the first field of each thread's `schedstat`, in nanoseconds.
+/// Reads the process's CPU clock, which also counts the threads that have ended.
+#[cfg(linux)]
 fn processor_time(process: u32) -> io::Result<Duration> {
-    let mut sum = 0;
-    for thread in fs::read_dir(format!("/proc/{process}/task"))? {
-        let text = fs::read_to_string(thread?.path().join("schedstat"))?;
-        let nanos = text.split_whitespace().next().and_then(|word| word.parse::<u64>().ok());
-        sum += nanos.ok_or_else(|| io::Error::other(format!("cannot parse schedstat: {text}")))?;
-    }
-    Ok(Duration::from_nanos(sum))
+    let process = nix::unistd::Pid::from_raw(process.cast_signed());
+    Ok(nix::time::clock_getcpuclockid(process)?.now()?.into())
+}
+
+#[cfg(not(linux))]
+fn processor_time(_: u32) -> io::Result<Duration> {
+    Err(io::Error::other("the CPU time of another process is only available on Linux"))
 }
 
 #[cfg(all(test, linux))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_processor_time_includes_threads_that_have_ended() {
+        use nix::time::ClockId;
+
+        let work = || {
+            let used = || Duration::from(ClockId::CLOCK_THREAD_CPUTIME_ID.now().unwrap());
+            while used() < Duration::from_millis(20) {}
+            used()
+        };
+        let before = processor_time(std::process::id()).unwrap();
+        let used = std::thread::spawn(work).join().unwrap();
+        assert!(processor_time(std::process::id()).unwrap() >= before + used);
+    }
 
     #[test]
     fn ports_are_neither_ephemeral_nor_reused_at_once() {
