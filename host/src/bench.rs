@@ -173,7 +173,7 @@ pub fn run(arguments: &BenchArguments) -> io::Result<()> {
         return watchers::run(arguments, count);
     }
     if arguments.data_dir.is_some() {
-        interrupt::heed()?;
+        interrupt::install()?;
     }
     let counts = match (arguments.inflight, &arguments.data_dir) {
         (Some(inflight), _) => vec![inflight],

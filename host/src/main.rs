@@ -42,7 +42,7 @@ use text::logging;
 use text::print::failed;
 
 fn main() -> ExitCode {
-    logging::settle_before_panics();
+    logging::flush_before_panics();
     run_command_line()
 }
 
@@ -65,25 +65,25 @@ fn run_command_line() -> ExitCode {
             Action::Health(arguments) => arguments.fail(&error),
             _ => failed(format_args!("error: {error}")),
         };
-        logging::settle();
+        logging::flush();
         return status;
     }
     if matches!(action, Action::Node(_) | Action::Cluster(_)) {
-        logging::hurry();
+        logging::limit_waits();
     }
     let status = run(action);
-    logging::settle();
+    logging::flush();
     status
 }
 
 fn take_keys(action: &Action, file: Option<PathBuf>, allow_readable: bool) -> io::Result<()> {
     match action {
-        Action::Init(arguments) if arguments.from_config => key::take(file, allow_readable),
+        Action::Init(arguments) if arguments.from_config => key::init(file, allow_readable),
         Action::Init(_) | Action::Join(_) | Action::Config(_) if file.is_some() => {
             Err(io::Error::other("--key-file does not apply: the configuration file names the key"))
         }
         Action::Init(_) | Action::Join(_) | Action::Config(_) => key::set_readable(allow_readable),
-        _ if action.uses_keys() => key::take(file, allow_readable),
+        _ if action.uses_keys() => key::init(file, allow_readable),
         Action::Key(_) => key::set_readable(allow_readable),
         _ => Ok(()),
     }

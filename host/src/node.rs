@@ -273,7 +273,7 @@ fn run_alone<M: ThreadMachine>(
 
 fn heed_signals<M: ThreadMachine>(member: &Handle<M>) -> io::Result<()> {
     let leaves = member.clone();
-    signals::heed(
+    signals::install(
         move || {
             #[cfg(feature = "http")]
             http::end();
@@ -376,7 +376,7 @@ fn with_remedy(arguments: &NodeArguments, error: io::Error) -> io::Error {
     let error = choices::explain(error, arguments.file.is_some());
     let (Some(file), Some(cause)) = (arguments.own_file(), error.get_ref()) else { return error };
     let remedy = if cause.is::<Elsewhere>() {
-        crate::setup::join_anew(file)
+        crate::setup::rejoin_advice(file)
     } else if cause.downcast_ref().is_some_and(DiskError::is_read_only) {
         "If `data-dir` has changed, `coracle init --from-config` lets the unit write there"
             .to_owned()

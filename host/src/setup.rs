@@ -62,7 +62,7 @@ pub struct MachineArguments {
 
 impl MachineArguments {
     /// Whether an option other than the data directory is given.
-    pub const fn describe_a_machine(&self) -> bool {
+    pub const fn has_machine_options(&self) -> bool {
         self.name.is_some() || self.address.is_some() || self.no_start || self.timeout.is_some()
     }
 
@@ -132,7 +132,7 @@ pub fn start_own_node(file: &ConfigFile) -> io::Result<()> {
 }
 
 /// How to correct a machine whose id the cluster has at another address.
-pub fn join_anew(file: &ConfigFile) -> String {
+pub fn rejoin_advice(file: &ConfigFile) -> String {
     format!(
         "If this machine replaces one that is gone, run `coracle join --replace`. If it has joined with a \
          wrong address, set it up anew, with that command and the right --address. {}",

@@ -8,8 +8,8 @@ use crate::system::signals;
 ///
 /// # Errors
 /// If the handlers cannot be installed.
-pub fn heed() -> io::Result<()> {
-    signals::heed(|| {}, || {})
+pub fn install() -> io::Result<()> {
+    signals::install(|| {}, || {})
 }
 
 /// Checks for a signal.
@@ -17,7 +17,7 @@ pub fn heed() -> io::Result<()> {
 /// # Errors
 /// If one has arrived.
 pub fn check() -> io::Result<()> {
-    if signals::is_wanted() {
+    if signals::is_shutdown_requested() {
         return Err(io::Error::new(
             ErrorKind::Interrupted,
             "not measured: interrupted by a signal",

@@ -65,7 +65,7 @@ pub fn run(arguments: &BrokerArguments) -> io::Result<()> {
         let end = move || {
             let _is_told = end.try_send(());
         };
-        signals::heed(end, || ())?;
+        signals::install(end, || ())?;
         // The broker learns of a node from its hello response, and fails on any earlier datagram.
         tokio::select! {
             result = greeted(own, &mut published) => at(pub_endpoint, result)?,

@@ -215,11 +215,11 @@ pub enum NodeReply<'a> {
     /// Its address is in use, and it has exited.
     InUse,
     /// It applied this line.
-    Followed(&'a str),
+    Applied(&'a str),
     /// It appended a proposed command as this entry.
     Appended(EntryId),
     /// It rejected a line, for this reason.
-    NotFollowed(&'a str),
+    Rejected(&'a str),
 }
 
 impl<'a> NodeReply<'a> {
@@ -230,13 +230,13 @@ impl<'a> NodeReply<'a> {
         } else if line.starts_with(IN_USE) {
             Some(Self::InUse)
         } else if let Some(line) = line.strip_prefix(FOLLOWED) {
-            Some(Self::Followed(line))
+            Some(Self::Applied(line))
         } else if let Some(entry) = line.strip_prefix(APPENDED) {
             let (index, term) = entry.split_once(' ')?;
             let (index, term) = (Index(index.parse().ok()?), Term(term.parse().ok()?));
             Some(Self::Appended(EntryId { term, index }))
         } else {
-            line.strip_prefix(NOT_FOLLOWED).map(Self::NotFollowed)
+            line.strip_prefix(NOT_FOLLOWED).map(Self::Rejected)
         }
     }
 }

@@ -111,7 +111,7 @@ pub enum OrderError {
     /// A probability is invalid.
     NotAProbability,
     /// A duration is invalid, or longer than an hour.
-    NotASpan,
+    NotADelay,
     /// The targets are invalid.
     NotATarget,
     /// A peer is not an id with an address.
@@ -302,7 +302,7 @@ impl FromStr for Delay {
         let (shortest, longest) = text.split_once("..").unwrap_or((text, text));
         let (shortest, longest) = (parse_span(shortest)?, parse_span(longest)?);
         if shortest > longest {
-            return Err(OrderError::NotASpan);
+            return Err(OrderError::NotADelay);
         }
         Ok(Self { shortest, longest })
     }
@@ -310,7 +310,7 @@ impl FromStr for Delay {
 
 fn parse_span(text: &str) -> Result<Duration, OrderError> {
     let span = if text == "0" { Ok(Duration::ZERO) } else { duration::parse(text) };
-    span.ok().filter(|span| *span <= MAX_DELAY).ok_or(OrderError::NotASpan)
+    span.ok().filter(|span| *span <= MAX_DELAY).ok_or(OrderError::NotADelay)
 }
 
 impl fmt::Display for Delay {
@@ -331,7 +331,7 @@ impl fmt::Display for OrderError {
             Self::NotAProbability => {
                 f.write_str("a probability is a number from 0 to 1, or from 0% to 100%")
             }
-            Self::NotASpan => f.write_str(
+            Self::NotADelay => f.write_str(
                 "a delay is a duration such as 20ms, 500us or 1s, or a range such as 5ms..20ms, up to an hour",
             ),
             Self::NotATarget => f.write_str("the targets are peers, clients, or ids such as 2,3"),
@@ -415,12 +415,12 @@ mod tests {
             ("loss 1e-3 peers", OrderError::NotAProbability),
             ("loss . peers", OrderError::NotAProbability),
             ("loss % peers", OrderError::NotAProbability),
-            ("delay 20 peers", OrderError::NotASpan),
-            ("delay 20ms..5ms peers", OrderError::NotASpan),
-            ("delay 3601s peers", OrderError::NotASpan),
-            ("delay 99999999999999999999s peers", OrderError::NotASpan),
-            ("delay 18446744073709551615s peers", OrderError::NotASpan),
-            ("delay ..5ms peers", OrderError::NotASpan),
+            ("delay 20 peers", OrderError::NotADelay),
+            ("delay 20ms..5ms peers", OrderError::NotADelay),
+            ("delay 3601s peers", OrderError::NotADelay),
+            ("delay 99999999999999999999s peers", OrderError::NotADelay),
+            ("delay 18446744073709551615s peers", OrderError::NotADelay),
+            ("delay ..5ms peers", OrderError::NotADelay),
             ("cut 2; frob", OrderError::Unknown),
         ] {
             assert_eq!(parse_line(line), Err(error), "{line}");

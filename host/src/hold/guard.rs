@@ -204,11 +204,11 @@ impl Guarded {
 
     /// Kills the command and its descendants.
     pub fn kill(&self) {
-        self.pass_on(Signal::SIGKILL as i32);
+        self.forward(Signal::SIGKILL as i32);
     }
 
     /// Forwards a signal to the hook or command, unless that got it too, as from a terminal.
-    pub fn pass_on(&self, signal: i32) {
+    pub fn forward(&self, signal: i32) {
         self.order(0, u64::from(signal.unsigned_abs()));
     }
 

@@ -279,7 +279,7 @@ impl<'a> Hold<'a> {
                     return (Some(LOST), course);
                 }
                 course.is_stopped |= is_stop;
-                guarded.pass_on(signal);
+                guarded.forward(signal);
             }
             if self.arguments.pass_systemd {
                 self.pulse.beat();

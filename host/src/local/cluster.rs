@@ -296,7 +296,7 @@ fn end_on_signal(children: Children) -> io::Result<()> {
         }
         os::process::exit(ENDED_BY_SIGNAL);
     };
-    signals::heed(end, || ())
+    signals::install(end, || ())
 }
 
 /// An absolute path, quoted for a shell.

@@ -135,7 +135,7 @@ pub fn run(arguments: &MemberArguments) -> ExitCode {
         let change = change(id);
         let version = session.change_members(change)?;
         let is_late = matches!(change, Change::Promote(id) if session.waits_for_vote(id));
-        let then = if is_late { WHEN_IT_HAS_THE_LOG } else { "" };
+        let then = if is_late { PENDING_VOTE_NOTE } else { "" };
         Ok(format!("{done}: node {id} (version {version}){then}"))
     })
 }
@@ -226,7 +226,7 @@ fn add(asking: &Asking, address: &str, (is_learner, is_witness): (bool, bool)) -
         let then = match (is_learner, is_witness) {
             (true, _) => "",
             (false, true) => WHEN_IT_ANSWERS,
-            (false, false) => WHEN_IT_HAS_THE_LOG,
+            (false, false) => PENDING_VOTE_NOTE,
         };
         give_done(&format!("added: node {} (version {version}){then}", newcomer.member.id))
     })
@@ -298,6 +298,6 @@ const LOOKUP_LIMIT: Duration = Duration::from_secs(1);
 const MAY_BE_OLD: &str = "this list may be old: none of its members knows a leader, so either a majority is \
     down or the node that answered was removed";
 /// Appended to the result for a future voter.
-pub const WHEN_IT_HAS_THE_LOG: &str = "; it gets its vote when it has the log";
+pub const PENDING_VOTE_NOTE: &str = "; it gets its vote when it has the log";
 /// Appended to the result for a witness.
 const WHEN_IT_ANSWERS: &str = "; it gets its vote when it has answered the leader";

@@ -87,7 +87,7 @@ pub fn run(arguments: &RestoreArguments) -> ExitCode {
         complain(LARGE_VALUES);
     }
     let RestoreArguments { machine, force, profile, no_invitation, .. } = arguments;
-    let sets_up = machine.describe_a_machine() || *force || profile.is_some() || *no_invitation;
+    let sets_up = machine.has_machine_options() || *force || profile.is_some() || *no_invitation;
     let restored = match machine.data_dir.as_deref().filter(|_| !sets_up) {
         Some(directory) => by_hand(arguments, directory, source, store).map(|it| give_done(&it)),
         None => on_this_machine(arguments, source, store).map(|()| ExitCode::SUCCESS),

@@ -54,7 +54,7 @@ pub fn run(name: &str, servers: &ServersArguments) -> io::Result<ExitCode> {
     };
     say(name, "its definition has changed: stopping what the last agent has left first");
     run_agent(&site, old, record, servers, true)?;
-    if signals::is_wanted() {
+    if signals::is_shutdown_requested() {
         return Ok(ExitCode::SUCCESS);
     }
     // The old definition's threads end with this image.
@@ -85,7 +85,7 @@ fn run_agent(
     let inbox = Inbox(sender);
     heed_signals(systemd, inbox.clone())?;
     serve(site, shared.clone(), inbox.clone())?;
-    logging::hurry();
+    logging::limit_waits();
     let watchdog =
         |path| Watchdog::new(path, definition.ttl(), &hold::own_directory(), &site.unique_name());
     let mut runner = Runner {
@@ -166,7 +166,7 @@ fn heed_signals(systemd: Option<Systemd>, inbox: Inbox) -> io::Result<()> {
         // Without systemd nobody listens.
         let _told = signal.send(());
     };
-    signals::heed(terminate, || {})
+    signals::install(terminate, || {})
 }
 
 /// An agent, and its connections to the machine and the cluster.

@@ -215,7 +215,7 @@ impl ConfigFile {
     /// If the key is unusable.
     pub fn adopt(&'static self) -> io::Result<()> {
         let _first = ADOPTED.set(self);
-        self.key_file.as_deref().map_or(Ok(()), key::take_default)
+        self.key_file.as_deref().map_or(Ok(()), key::load_default)
     }
 }
 

@@ -19,7 +19,7 @@ use crate::system::platform;
 ///
 /// # Errors
 /// If a file is named but unusable.
-pub fn take(file: Option<PathBuf>, allow_readable: bool) -> io::Result<()> {
+pub fn init(file: Option<PathBuf>, allow_readable: bool) -> io::Result<()> {
     set_readable(allow_readable)?;
     let file =
         file.or_else(|| env::var_os(VARIABLE).filter(|it| !it.is_empty()).map(PathBuf::from));
@@ -40,7 +40,7 @@ pub fn set_readable(is_allowed: bool) -> io::Result<()> {
 ///
 /// # Errors
 /// If the file is unusable.
-pub fn take_default(file: &Path) -> io::Result<()> {
+pub fn load_default(file: &Path) -> io::Result<()> {
     if keys().is_none() {
         let _first = KEYS.set(open_default(file)?);
         let _first = FILE.set(file.to_owned());
@@ -98,7 +98,7 @@ fn is_only_readable(file: &Path) -> bool {
 ///
 /// # Errors
 /// If the file cannot be written or is not a key file.
-pub fn take_or_make(file: &Path) -> io::Result<()> {
+pub fn load_or_create(file: &Path) -> io::Result<()> {
     let named =
         |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", file.display()));
     let is_empty = match fs::metadata(file) {

@@ -212,7 +212,7 @@ fn check_node(file: &ConfigFile) -> io::Result<Vec<String>> {
         // The process ends soon.
         node.file = Some(Box::leak(Box::new(file.clone())));
         let named = variables(key::VARIABLE).filter(|it| !it.is_empty()).map(PathBuf::from);
-        file.key_file.clone().or(named).as_deref().map_or(Ok(()), key::take_default)?;
+        file.key_file.clone().or(named).as_deref().map_or(Ok(()), key::load_default)?;
         node.check_start().map_err(|error| fail(&error.to_string()))?;
     }
     Ok(words)

@@ -47,7 +47,7 @@ pub fn run(site: &Site, arguments: &MachineArguments, force: bool) -> io::Result
         )));
     }
     config::check(&file)?;
-    file.key_file.as_deref().map_or(Ok(()), key::take_default)?;
+    file.key_file.as_deref().map_or(Ok(()), key::load_default)?;
     let founder = Founder { site, file: &file, own, force };
     let node = own_node::prepare(site, &file)?;
     if founder.is_unfinished()? || !node.holds_data {

@@ -16,7 +16,7 @@ use crate::system::threads;
 ///
 /// # Errors
 /// When the handlers cannot be installed; the signals then keep their default action.
-pub fn heed(
+pub fn install(
     mut first: impl FnMut() + Send + 'static,
     second: impl FnOnce() + Send + 'static,
 ) -> io::Result<()> {
@@ -37,7 +37,7 @@ pub fn heed(
 }
 
 /// Whether a shutdown was requested.
-pub fn is_wanted() -> bool {
+pub fn is_shutdown_requested() -> bool {
     FIRST_SIGNAL.get().is_some()
 }
 

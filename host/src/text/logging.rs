@@ -36,17 +36,17 @@ pub fn start(level: Option<LevelFilter>, usual: LevelFilter) {
 
 /// Prints a panic only once the queue has drained. The default hook writes directly, and could block
 /// forever on a stalled reader.
-pub fn settle_before_panics() {
+pub fn flush_before_panics() {
     let usual = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
-        if settle() {
+        if flush() {
             usual(info);
         }
     }));
 }
 
 /// Bounds every later wait for the reader of standard error, because others depend on this process.
-pub fn hurry() {
+pub fn limit_waits() {
     SAY_LIMIT.get_or_init(|| LIMIT);
 }
 
@@ -87,8 +87,8 @@ pub fn inert(text: &str) -> Cow<'_, str> {
 }
 
 /// Waits briefly for the queue to drain, and returns whether it did.
-pub fn settle() -> bool {
-    QUEUE.get().and_then(Option::as_ref).is_none_or(|queue| queue.settle(LIMIT))
+pub fn flush() -> bool {
+    QUEUE.get().and_then(Option::as_ref).is_none_or(|queue| queue.flush(LIMIT))
 }
 
 /// The logger's output, which receives one line per write.

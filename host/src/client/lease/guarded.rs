@@ -40,7 +40,7 @@ pub fn accompany(
     let running = Arc::new(OnceLock::new());
     let killer = Arc::clone(&running);
     // The first signal is passed on below; the second one ends both at once.
-    signals::heed(|| (), move || killer.get().into_iter().for_each(Guarded::kill))
+    signals::install(|| (), move || killer.get().into_iter().for_each(Guarded::kill))
         .map_err(failed)?;
     let margin = lease.left() / MARGIN;
     let mut last = deadline(&lease, margin);
@@ -66,8 +66,8 @@ pub fn accompany(
             // It was revoked.
             guarded.renew(Deadline { stop: now(), kill: last.kill.min(now() + margin) });
         }
-        if signals::is_wanted() && !mem::replace(&mut is_asked, true) {
-            guarded.pass_on(SIGTERM);
+        if signals::is_shutdown_requested() && !mem::replace(&mut is_asked, true) {
+            guarded.forward(SIGTERM);
         }
     };
     let id = lease.id().0;

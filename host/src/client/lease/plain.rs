@@ -26,7 +26,7 @@ pub fn accompany(
     let process = Arc::new(AtomicU32::new(0));
     let running = Arc::clone(&process);
     // The first signal is passed on below; the second one ends both at once.
-    signals::heed(|| (), move || send(running.load(Ordering::Relaxed), Signal::KILL))
+    signals::install(|| (), move || send(running.load(Ordering::Relaxed), Signal::KILL))
         .map_err(failed)?;
     let mut child = Command::new(program).args(arguments).spawn().map_err(failed)?;
     process.store(child.id(), Ordering::Relaxed);
@@ -41,7 +41,7 @@ pub fn accompany(
             };
         }
         is_lost |= lease.left() < margin;
-        if is_lost || signals::is_wanted() {
+        if is_lost || signals::is_shutdown_requested() {
             let asked = *asked.get_or_insert_with(|| {
                 send(child.id(), Signal::TERM);
                 Instant::now()

@@ -459,9 +459,7 @@ pub(super) fn no_member(id: NodeId) -> String {
 pub(super) fn order_failed(id: NodeId, why: &OrderFailure) -> String {
     match why {
         OrderFailure::Silent => format!("failed: node {id} {why}"),
-        OrderFailure::Ended | OrderFailure::NotFollowed(_) => {
-            refused(format_args!("node {id} {why}"))
-        }
+        OrderFailure::Ended | OrderFailure::Rejected(_) => refused(format_args!("node {id} {why}")),
     }
 }
 

@@ -97,10 +97,10 @@ impl Children {
     pub fn seal(&self, arguments: &ClusterArguments) -> io::Result<()> {
         if let Some(folder) = &arguments.data_dir {
             fs::create_dir_all(folder)?;
-            return key::take_or_make(&folder.join("cluster.key"));
+            return key::load_or_create(&folder.join("cluster.key"));
         }
         let file = tempfile::Builder::new().prefix("coracle-").suffix(".key").tempfile()?;
-        key::take_or_make(file.path())?;
+        key::load_or_create(file.path())?;
         self.lock().key = Some(file.into_temp_path());
         Ok(())
     }

@@ -13,7 +13,7 @@ use super::actions::refused;
 use super::lead::Leadership;
 use super::nodes::{PlacedNode, StartError};
 use super::{Cluster, MAX_ATTEMPTS, NodeRef, POLL_INTERVAL};
-use crate::operate::member::{self, Newcomer, WHEN_IT_HAS_THE_LOG};
+use crate::operate::member::{self, Newcomer, PENDING_VOTE_NOTE};
 use crate::os::{Instant, thread};
 use crate::settings::key;
 use crate::system::ports::free_ports;
@@ -177,7 +177,7 @@ impl Cluster {
     pub(super) fn promote(&mut self, who: NodeRef) -> Result<String, String> {
         let (_, id) = self.find(who)?;
         let version = self.change(Change::Promote(id))?;
-        let then = if self.observer.waits_for_vote(id) { WHEN_IT_HAS_THE_LOG } else { "" };
+        let then = if self.observer.waits_for_vote(id) { PENDING_VOTE_NOTE } else { "" };
         Ok(format!("promoted: node {id} {version}{then}"))
     }
 

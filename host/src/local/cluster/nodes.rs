@@ -71,7 +71,7 @@ pub enum OrderFailure {
     /// It did not answer in time, and may still obey.
     Silent,
     /// It refused, for this reason.
-    NotFollowed(String),
+    Rejected(String),
 }
 
 impl Nodes {
@@ -241,9 +241,7 @@ impl Nodes {
             Some(Ok(line)) => match NodeReply::parse(&line) {
                 Some(NodeReply::Listening) => return Ok(()),
                 Some(NodeReply::InUse) => StartError::InUse(address),
-                Some(
-                    NodeReply::Followed(_) | NodeReply::Appended(_) | NodeReply::NotFollowed(_),
-                )
+                Some(NodeReply::Applied(_) | NodeReply::Appended(_) | NodeReply::Rejected(_))
                 | None => StartError::Other(format!("it printed {line:?}")),
             },
             Some(Err(RecvTimeoutError::Timeout)) => {
@@ -323,13 +321,13 @@ impl Link {
                 RecvTimeoutError::Disconnected => OrderFailure::Ended,
             })?;
             match NodeReply::parse(&answer) {
-                Some(NodeReply::Followed(followed)) if followed == line => return Ok(appended),
+                Some(NodeReply::Applied(followed)) if followed == line => return Ok(appended),
                 Some(NodeReply::Appended(entry)) => appended = Some(entry),
-                Some(NodeReply::NotFollowed(why)) => {
-                    return Err(OrderFailure::NotFollowed(why.to_owned()));
+                Some(NodeReply::Rejected(why)) => {
+                    return Err(OrderFailure::Rejected(why.to_owned()));
                 }
                 // A late answer to an earlier order.
-                Some(NodeReply::Followed(_) | NodeReply::Listening | NodeReply::InUse) | None => {}
+                Some(NodeReply::Applied(_) | NodeReply::Listening | NodeReply::InUse) | None => {}
             }
         }
     }
@@ -385,7 +383,7 @@ impl fmt::Display for OrderFailure {
                 let limit = REPLY_LIMIT.as_secs();
                 write!(f, "did not confirm the order within {limit} s and may still apply it")
             }
-            Self::NotFollowed(why) => write!(f, "rejected the order ({why})"),
+            Self::Rejected(why) => write!(f, "rejected the order ({why})"),
         }
     }
 }

@@ -65,7 +65,7 @@ impl Cluster {
         let (place, id) = self.awake(who)?;
         match self.nodes.propose(place, command) {
             Ok(entry) => Ok((id, entry)),
-            Err(OrderFailure::NotFollowed(reply)) => {
+            Err(OrderFailure::Rejected(reply)) => {
                 let why = reply.rsplit_once("; ").map_or(&*reply, |(why, _)| why);
                 Err(refused(format_args!("node {id} cannot take the command: {why}")))
             }

@@ -247,7 +247,7 @@ impl Resources {
             (Some(Resource::Command(_) | Resource::Unit(_)), _) => &mut self.command,
         };
         let Some(process) = process else { return self.finish(Ok(())) };
-        process.guarded.pass_on(SIGTERM);
+        process.guarded.forward(SIGTERM);
         process.is_awaited = true;
         Ok(())
     }

@@ -78,7 +78,7 @@ impl Queue {
     }
 
     /// Waits up to `limit` for the queue to drain, and returns whether it did.
-    pub fn settle(&self, limit: Duration) -> bool {
+    pub fn flush(&self, limit: Duration) -> bool {
         let is_empty = |state: &State| state.done == state.accepted && state.gap.is_none();
         self.0.wait_until(self.0.lock(), Some(limit), is_empty)
     }
@@ -189,7 +189,7 @@ mod tests {
         for number in 0..10 {
             queue.log(format!("[{number}] {long}").as_bytes());
         }
-        assert!(!queue.settle(MOMENT));
+        assert!(!queue.flush(MOMENT));
         queue.say(b"the end".to_vec(), Some(MOMENT));
         queue.log(b"[11] and on");
         let mut kept = 0;
@@ -208,7 +208,7 @@ mod tests {
         assert_eq!(notice, expected);
         assert_eq!(lines.recv().unwrap(), "the end");
         assert_eq!(lines.recv().unwrap(), "[11] and on");
-        assert!(queue.settle(LONG));
+        assert!(queue.flush(LONG));
     }
 
     #[test]
@@ -216,10 +216,10 @@ mod tests {
         let (queue, lines) = queue();
         queue.log(b"[1] a");
         assert_eq!(lines.recv().unwrap(), "[1] a");
-        assert!(queue.settle(LONG));
+        assert!(queue.flush(LONG));
         queue.log(&vec![b'x'; MAX_BYTES + 1]);
         assert!(lines.recv().unwrap().contains("dropped here: 1;"));
-        assert!(queue.settle(LONG));
+        assert!(queue.flush(LONG));
     }
 
     #[test]
@@ -228,6 +228,6 @@ mod tests {
         drop(lines);
         queue.log(b"[1] a");
         queue.say(b"b".to_vec(), None);
-        assert!(queue.settle(LONG));
+        assert!(queue.flush(LONG));
     }
 }
