@@ -29,7 +29,7 @@ use crate::faults::Probability;
 use crate::text::timing::TimingArguments;
 use durable::SyncFloor;
 use report::{Comparison, Durable, DurableFloor};
-use subject::{Cluster, Driven, Floor};
+use subject::{Cluster, Floor, Workload};
 
 /// `coracle bench`.
 #[derive(Args)]
@@ -202,10 +202,10 @@ fn measure(
     inflight: u16,
     progress: &ProgressBar,
 ) -> io::Result<Comparison> {
-    let mut ours = cluster.load(arguments, inflight)?;
-    let sizes = cluster.sizes(&ours.flow)?;
+    let mut cluster_load = cluster.load(arguments, inflight)?;
+    let sizes = cluster.sizes(&cluster_load.flow)?;
     let mut floor = Floor::start(arguments.nodes, sizes, None)?;
-    let mut theirs = floor.load(inflight, sizes)?;
+    let mut floor_load = floor.load(inflight, sizes)?;
     let other = if arguments.durable_floor {
         Some(Floor::start(arguments.nodes, sizes, arguments.data_dir.as_deref()))
     } else {
@@ -215,31 +215,33 @@ fn measure(
     let beside = other.as_mut().map(|other| other.load(inflight, sizes));
     let mut beside = beside.transpose()?;
     let bytes = sizes.entry * usize::from(inflight) + RECORD_BYTES;
-    let syncs = cluster.folder().map(|folder| SyncFloor::new(folder.path(), bytes));
-    let mut syncs = syncs.transpose()?;
-    let repeated = ours.flow.repeated();
-    let span = Duration::from_secs(u64::from(arguments.seconds)) / TURNS;
+    let sync_floor = cluster.folder().map(|folder| SyncFloor::new(folder.path(), bytes));
+    let mut sync_floor = sync_floor.transpose()?;
+    let repeated = cluster_load.flow.repeated();
+    let duration = Duration::from_secs(u64::from(arguments.seconds)) / TURNS;
     for _ in 0..TURNS {
-        cluster.turn(&mut ours, span)?;
-        floor.turn(&mut theirs, span)?;
+        cluster.turn(&mut cluster_load, duration)?;
+        floor.turn(&mut floor_load, duration)?;
         if let (Some(other), Some(beside)) = (&mut other, &mut beside) {
-            other.turn(beside, span)?;
+            other.turn(beside, duration)?;
         }
-        if let Some(syncs) = &mut syncs {
-            syncs.turn(span)?;
+        if let Some(sync_floor) = &mut sync_floor {
+            sync_floor.turn(duration)?;
         }
         progress.inc(1);
     }
-    let repeated = ours.flow.repeated() - repeated;
-    let (ours, theirs) = (&ours.measured, &theirs.measured);
-    let durable = |subject| syncs.as_ref().map(|syncs| Durable::new(subject, theirs, syncs));
-    let report =
-        Comparison::new(arguments, inflight, ours, theirs, repeated).with_durable(durable(ours));
+    let repeated = cluster_load.flow.repeated() - repeated;
+    let (cluster_load, floor_load) = (&cluster_load.measured, &floor_load.measured);
+    let durable = |subject| {
+        sync_floor.as_ref().map(|sync_floor| Durable::new(subject, floor_load, sync_floor))
+    };
+    let report = Comparison::new(arguments, inflight, cluster_load, floor_load, repeated)
+        .with_durable(durable(cluster_load));
     Ok(match &beside {
-        Some(Driven { measured, .. }) if arguments.durable_floor => report.with_durable_floor(
-            durable(measured).map(|it| DurableFloor::new(ours, theirs, measured, &it)),
+        Some(Workload { measured, .. }) if arguments.durable_floor => report.with_durable_floor(
+            durable(measured).map(|it| DurableFloor::new(cluster_load, floor_load, measured, &it)),
         ),
-        Some(beside) => report.beside(ours, &beside.measured),
+        Some(beside) => report.beside(cluster_load, &beside.measured),
         None => report,
     })
 }

@@ -1,4 +1,4 @@
-//! Support for durable benchmarks: the nodes' directories, and a baseline of syncs.
+//! Support for durable benchmarks: the nodes' directories, and an append-and-sync baseline.
 
 use std::fs::{self, File};
 use std::io::{self, Error};
@@ -17,7 +17,7 @@ use crate::text::print::complain;
 /// The parent of the nodes' directories. It is emptied or removed afterwards.
 pub struct Folder {
     path: PathBuf,
-    is_made: bool,
+    was_created: bool,
     is_cleared: bool,
 }
 
@@ -43,11 +43,12 @@ impl Folder {
     /// # Errors
     /// If it is not empty, or cannot be read or created. Its contents are unchanged.
     pub fn take(path: &Path) -> io::Result<Self> {
-        let fail = |what: &str, error: &Error| {
-            let why = format!("nothing was measured: {} cannot be {what}: {error}", path.display());
+        let fail = |action: &str, error: &Error| {
+            let why =
+                format!("nothing was measured: {} cannot be {action}: {error}", path.display());
             Error::new(error.kind(), why)
         };
-        let is_made = match fs::read_dir(path) {
+        let was_created = match fs::read_dir(path) {
             Ok(entries) => {
                 let entries: io::Result<Vec<_>> = entries.collect();
                 let entries = entries.map_err(|error| fail("read", &error))?;
@@ -66,7 +67,7 @@ impl Folder {
             }
             Err(error) => return Err(fail("read", &error)),
         };
-        Ok(Self { path: path.to_owned(), is_made, is_cleared: false })
+        Ok(Self { path: path.to_owned(), was_created, is_cleared: false })
     }
 
     /// The directory's path.
@@ -75,8 +76,8 @@ impl Folder {
     }
 
     /// The directory of one node.
-    pub fn of(&self, place: usize) -> PathBuf {
-        self.path.join(format!("node-{}", place + 1))
+    pub fn of(&self, position: usize) -> PathBuf {
+        self.path.join(format!("node-{}", position + 1))
     }
 
     /// Removes everything created. All nodes must have stopped.
@@ -89,13 +90,13 @@ impl Folder {
     }
 
     fn remove(&self) -> io::Result<()> {
-        let remove_one = |place| match fs::remove_dir_all(self.of(place)) {
+        let remove_one = |position| match fs::remove_dir_all(self.of(position)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),
         };
         let removed = (0..MAX_NODES).try_for_each(remove_one);
-        let removed =
-            removed.and_then(|()| if self.is_made { fs::remove_dir(&self.path) } else { Ok(()) });
+        let removed = removed
+            .and_then(|()| if self.was_created { fs::remove_dir(&self.path) } else { Ok(()) });
         removed.map_err(|error| {
             let path = self.path.display();
             Error::new(error.kind(), format!("cannot clean up {path}: {error}"))
@@ -152,23 +153,23 @@ impl SyncFloor {
         Ok(Self { log: BareLog::new(directory)?, bytes: vec![b'v'; bytes], rates, latencies })
     }
 
-    /// Appends and syncs for `span`.
+    /// Appends and syncs for `duration`.
     ///
     /// # Errors
     /// On an I/O error or a signal.
-    pub fn turn(&mut self, span: Duration) -> io::Result<()> {
+    pub fn turn(&mut self, duration: Duration) -> io::Result<()> {
         let start = Instant::now();
-        let (mut begun, mut count) = (start, 0);
-        while begun - start < span {
+        let (mut started, mut count) = (start, 0);
+        while started - start < duration {
             interrupt::check()?;
             self.log.append(&self.bytes)?;
             let ended = Instant::now();
-            let took = u64::try_from((ended - begun).as_nanos()).unwrap_or(u64::MAX);
-            self.latencies.saturating_record(took);
-            begun = ended;
+            let latency = u64::try_from((ended - started).as_nanos()).unwrap_or(u64::MAX);
+            self.latencies.saturating_record(latency);
+            started = ended;
             count += 1;
         }
-        self.rates.push(per_second(count, begun - start));
+        self.rates.push(per_second(count, started - start));
         Ok(())
     }
 

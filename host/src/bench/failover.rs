@@ -9,7 +9,7 @@ use serde::Serialize;
 use tempfile::TempDir;
 
 use super::statistics::median;
-use super::subject::{Cluster, Driven};
+use super::subject::{Cluster, Workload};
 use super::{BenchArguments, progress};
 use crate::text::print::print;
 
@@ -40,27 +40,27 @@ pub fn run(arguments: &BenchArguments, kills: u16) -> io::Result<()> {
         ));
     }
     let progress = progress(u64::from(kills));
-    let mut spans = Vec::with_capacity(usize::from(kills));
+    let mut times_ms = Vec::with_capacity(usize::from(kills));
     for _ in 0..kills {
-        spans.push(kill_one(arguments)?.as_secs_f64() * 1000.0);
+        times_ms.push(kill_one(arguments)?.as_secs_f64() * 1000.0);
         progress.inc(1);
     }
     progress.finish_and_clear();
-    let mut sorted = spans.clone();
+    let mut sorted = times_ms.clone();
     sorted.sort_by(f64::total_cmp);
-    let at = |place: usize| sorted.get(place).copied().unwrap_or_default();
+    let at = |position: usize| sorted.get(position).copied().unwrap_or_default();
     let last = sorted.len().saturating_sub(1);
     let failovers = Failovers {
         nodes: arguments.nodes,
         heartbeat: arguments.timing.heartbeat.map(duration::format),
         election: arguments.timing.election.map(|range| range.to_string()),
         restarted: arguments.restart,
-        kills: spans.len(),
+        kills: times_ms.len(),
         shortest_ms: at(0),
         median_ms: median(&sorted),
         p90_ms: at(last * 9 / 10),
         longest_ms: at(last),
-        each_ms: spans,
+        each_ms: times_ms,
     };
     if arguments.json {
         return print(&serde_json::to_string(&failovers)?);
@@ -72,20 +72,20 @@ pub fn run(arguments: &BenchArguments, kills: u16) -> io::Result<()> {
     ))
 }
 
-/// No command is in flight at the kill, so no answer from the old leader can count.
+/// Times one failover. No command is in flight at the kill, so the old leader cannot answer one.
 fn kill_one(arguments: &BenchArguments) -> io::Result<Duration> {
     let directory = arguments.restart.then(tempfile::tempdir).transpose()?;
     let directory = directory.as_ref().map(TempDir::path);
     let mut cluster = Cluster::start_in(arguments, None, directory)?;
     let client = patient_client(&cluster.servers(), RETRY_MIN, RETRY_MAX)?;
-    let mut driven = Driven::of_clients(vec![client], arguments)?;
-    cluster.turn(&mut driven, WARM_UP)?;
+    let mut workload = Workload::of_clients(vec![client], arguments)?;
+    cluster.turn(&mut workload, WARM_UP)?;
     cluster.find_leader()?;
     if arguments.restart {
         cluster.restart_follower()?;
     }
     cluster.processes.kill(cluster.leader)?;
-    driven.once()
+    workload.once()
 }
 
 const WARM_UP: Duration = Duration::from_millis(50);

@@ -26,7 +26,7 @@ pub enum Garbage {
 
 /// A thread that floods one node until this is dropped.
 pub struct Flood {
-    is_over: Arc<AtomicBool>,
+    should_stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<io::Result<f64>>>,
 }
 
@@ -40,14 +40,14 @@ impl Flood {
         // Connect, so that the flood stops with the node and never reaches a later user of its
         // port.
         socket.connect(to)?;
-        let is_over = Arc::new(AtomicBool::new(false));
-        let ends = Arc::clone(&is_over);
+        let should_stop = Arc::new(AtomicBool::new(false));
+        let stop_flag = Arc::clone(&should_stop);
         let datagrams = datagrams(garbage, seed);
         // A real thread, also in unit tests.
         let thread = thread::Builder::new()
             .name("flood".to_owned())
-            .spawn(move || send(&socket, &datagrams, rate, &ends))?;
-        Ok(Self { is_over, thread: Some(thread) })
+            .spawn(move || send(&socket, &datagrams, rate, &stop_flag))?;
+        Ok(Self { should_stop, thread: Some(thread) })
     }
 
     /// Stops the flood, and returns the achieved rate per second.
@@ -55,7 +55,7 @@ impl Flood {
     /// # Errors
     /// If a send failed.
     pub fn end(mut self) -> io::Result<f64> {
-        self.is_over.store(true, Ordering::Relaxed);
+        self.should_stop.store(true, Ordering::Relaxed);
         let ended = self.thread.take().map(JoinHandle::join);
         ended.and_then(Result::ok).ok_or_else(|| io::Error::other("the flood has failed"))?
     }
@@ -63,7 +63,7 @@ impl Flood {
 
 impl Drop for Flood {
     fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Relaxed);
+        self.should_stop.store(true, Ordering::Relaxed);
         if let Some(Err(_)) = self.thread.take().map(JoinHandle::join) {
             log::debug!("the flood has failed");
         }
@@ -77,16 +77,16 @@ fn datagrams(garbage: Garbage, seed: u64) -> Vec<Vec<u8>> {
         let mut datagram = vec![0; usize::from(DATAGRAM_BYTES) + ENVELOPE_BYTES];
         random.fill_bytes(&mut datagram);
         if let (Garbage::Copied(front), Some(start)) = (garbage, datagram.first_chunk_mut()) {
-            *start = newest(front);
+            *start = with_highest_count(front);
         }
         datagram
     };
-    (0..DIFFERENT).map(datagram).collect()
+    (0..DISTINCT_DATAGRAMS).map(datagram).collect()
 }
 
 /// Gives an envelope header the highest count, so that it passes the replay check and only
 /// authentication rejects it. Other headers are unchanged.
-fn newest(mut front: Front) -> Front {
+fn with_highest_count(mut front: Front) -> Front {
     if let [SEALED, _, count @ ..] = &mut front
         && let Some(count) = count.first_chunk_mut::<6>()
     {
@@ -100,11 +100,11 @@ fn send(
     socket: &UdpSocket,
     datagrams: &[Vec<u8>],
     rate: u32,
-    is_over: &AtomicBool,
+    should_stop: &AtomicBool,
 ) -> io::Result<f64> {
     let start = Instant::now();
     let (mut sent, mut next) = (0, datagrams.iter().cycle());
-    while !is_over.load(Ordering::Relaxed) {
+    while !should_stop.load(Ordering::Relaxed) {
         let due = start.elapsed().as_micros() * u128::from(rate) / 1_000_000;
         let missing = u64::try_from(due).unwrap_or(u64::MAX).saturating_sub(sent);
         for datagram in
@@ -124,7 +124,7 @@ fn send(
 
 /// The first byte of an envelope.
 const SEALED: u8 = 2;
-const DIFFERENT: usize = 64;
+const DISTINCT_DATAGRAMS: usize = 64;
 const BURST: usize = 64;
 const PAUSE: Duration = Duration::from_micros(20);
 
@@ -155,7 +155,7 @@ mod tests {
         }
         assert!(flood.end().unwrap() > 0.0);
         let plain = [1; 16];
-        assert_eq!(newest(plain), plain);
+        assert_eq!(with_highest_count(plain), plain);
     }
 
     #[test]

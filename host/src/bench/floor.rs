@@ -37,13 +37,13 @@ pub fn run(arguments: &FloorArguments) -> io::Result<()> {
     // Keep it until the end: a dropped waker cannot wake the loop.
     let waker = Arc::new(Waker::new(poll.registry(), Token(1))?);
     let traffic = Traffic::default();
-    let counted = traffic.clone();
-    let is_over = Arc::new(AtomicBool::new(false));
-    let (ends, wakes) = (Arc::clone(&is_over), Arc::clone(&waker));
+    let console_traffic = traffic.clone();
+    let should_stop = Arc::new(AtomicBool::new(false));
+    let (stop_flag, console_waker) = (Arc::clone(&should_stop), Arc::clone(&waker));
     threads::spawn("console", move || {
-        let result = counters::serve(&counted, io::stdin().lock(), io::stdout().lock());
-        ends.store(true, Ordering::Release);
-        result.and(wakes.wake())
+        let result = counters::serve(&console_traffic, io::stdin().lock(), io::stdout().lock());
+        stop_flag.store(true, Ordering::Release);
+        result.and(console_waker.wake())
     })?;
     let followers = arguments.followers.iter().copied().map(loopback).collect();
     let mut node = FloorNode {
@@ -53,12 +53,12 @@ pub fn run(arguments: &FloorArguments) -> io::Result<()> {
         followers,
         waiting: VecDeque::new(),
         batch: 0,
-        fresh: 0,
+        unsent: 0,
         outgoing: vec![0; usize::from(u16::MAX)].into_boxed_slice(),
     };
     let mut incoming = vec![0; usize::from(u16::MAX)].into_boxed_slice();
     let mut events = Events::with_capacity(2);
-    while !is_over.load(Ordering::Acquire) {
+    while !should_stop.load(Ordering::Acquire) {
         node.turn(&mut incoming)?;
         node.wire.traffic.waited();
         node.wire.traffic.called(1);
@@ -116,15 +116,15 @@ struct FloorNode {
     log: Option<BareLog>,
     sizes: Sizes,
     followers: Vec<SocketAddr>,
-    waiting: VecDeque<Asked>,
+    waiting: VecDeque<PendingRequest>,
     /// The number of the last datagram to the followers.
     batch: u64,
     /// Requests not yet sent to the followers.
-    fresh: usize,
+    unsent: usize,
     outgoing: Box<[u8]>,
 }
 
-struct Asked {
+struct PendingRequest {
     from: SocketAddr,
     head: [u8; HEAD_BYTES],
     batch: u64,
@@ -166,12 +166,12 @@ impl FloorNode {
             } else if self.followers.contains(&from) {
                 self.on_answer(number(&head));
             } else {
-                self.waiting.push_back(Asked { from, head, batch: 0, answers: 0 });
-                self.fresh += 1;
+                self.waiting.push_back(PendingRequest { from, head, batch: 0, answers: 0 });
+                self.unsent += 1;
                 appended += self.sizes.entry;
             }
         }
-        self.send_fresh();
+        self.send_unsent();
         if let Some(log) = self.log.as_mut().filter(|_| appended > 0) {
             self.wire.traffic.synced();
             log.append(&vec![b'v'; RECORD_BYTES + appended])?;
@@ -185,32 +185,32 @@ impl FloorNode {
     /// Records a follower's acknowledgement. A quorum is the leader plus half the followers.
     fn on_answer(&mut self, batch: u64) {
         let needed = self.followers.len().div_ceil(2);
-        for asked in self.waiting.iter_mut().take_while(|asked| asked.batch <= batch) {
-            asked.answers += usize::from(asked.batch > 0);
+        for request in self.waiting.iter_mut().take_while(|request| request.batch <= batch) {
+            request.answers += usize::from(request.batch > 0);
         }
-        while self.waiting.front().is_some_and(|asked| asked.answers >= needed) {
-            let Some(asked) = self.waiting.pop_front() else { return };
-            self.write(self.sizes.reply, &asked.head, asked.from);
+        while self.waiting.front().is_some_and(|request| request.answers >= needed) {
+            let Some(request) = self.waiting.pop_front() else { return };
+            self.write(self.sizes.reply, &request.head, request.from);
         }
     }
 
-    fn send_fresh(&mut self) {
-        let room = self.sizes.longest.saturating_sub(self.sizes.append);
-        let most = room.checked_div(self.sizes.entry).unwrap_or(1).max(1);
-        while self.fresh > 0 {
-            let count = self.fresh.min(most);
+    fn send_unsent(&mut self) {
+        let entry_capacity = self.sizes.longest.saturating_sub(self.sizes.append);
+        let max_entries = entry_capacity.checked_div(self.sizes.entry).unwrap_or(1).max(1);
+        while self.unsent > 0 {
+            let count = self.unsent.min(max_entries);
             self.batch += 1;
-            let start = self.waiting.len() - self.fresh;
-            for asked in self.waiting.range_mut(start..start + count) {
-                asked.batch = self.batch;
+            let start = self.waiting.len() - self.unsent;
+            for request in self.waiting.range_mut(start..start + count) {
+                request.batch = self.batch;
             }
-            self.fresh -= count;
+            self.unsent -= count;
             let mut head = [0; HEAD_BYTES];
             if let Some(number) = head.last_chunk_mut() {
                 *number = self.batch.to_le_bytes();
             }
-            for place in 0..self.followers.len() {
-                if let Some(to) = self.followers.get(place).copied() {
+            for position in 0..self.followers.len() {
+                if let Some(to) = self.followers.get(position).copied() {
                     self.write(self.sizes.append + count * self.sizes.entry, &head, to);
                 }
             }
@@ -233,7 +233,7 @@ fn number(head: &[u8; HEAD_BYTES]) -> u64 {
 /// The client load for the floor.
 pub struct FloorFlow {
     leader: SocketAddr,
-    asked: Vec<Request>,
+    requests: Vec<Request>,
     /// The last clock reading, in microseconds.
     now: u64,
     /// The retry timeout, in microseconds.
@@ -255,17 +255,17 @@ impl FloorFlow {
     /// Keeps `slots` requests of this length in flight to the leader.
     pub fn new(leader: SocketAddr, slots: usize, request_bytes: usize) -> Self {
         let request = vec![0; request_bytes.max(HEAD_BYTES)];
-        let asked = vec![Request::default(); slots];
-        Self { leader, asked, now: 0, retry_after: RETRY_AFTER, next: 0, request }
+        let requests = vec![Request::default(); slots];
+        Self { leader, requests, now: 0, retry_after: RETRY_AFTER, next: 0, request }
     }
 
     fn send(&mut self, slot: usize, wire: &Wire) {
-        let Some(asked) = self.asked.get_mut(slot) else { return };
-        asked.sent = self.now;
-        if let Some((of, rest)) = self.request.split_first_chunk_mut()
-            && let Some(at) = rest.first_chunk_mut()
+        let Some(request) = self.requests.get_mut(slot) else { return };
+        request.sent = self.now;
+        if let Some((owner, rest)) = self.request.split_first_chunk_mut()
+            && let Some(sequence) = rest.first_chunk_mut()
         {
-            (*of, *at) = ((slot as u64).to_le_bytes(), asked.number.to_le_bytes());
+            (*owner, *sequence) = ((slot as u64).to_le_bytes(), request.number.to_le_bytes());
         }
         wire.send(self.leader, &self.request);
     }
@@ -273,13 +273,13 @@ impl FloorFlow {
 
 impl Flow for FloorFlow {
     fn slots(&self) -> usize {
-        self.asked.len()
+        self.requests.len()
     }
 
     fn start(&mut self, slot: usize, wire: &Wire) -> io::Result<()> {
         self.next += 1;
-        if let Some(asked) = self.asked.get_mut(slot) {
-            asked.number = self.next;
+        if let Some(request) = self.requests.get_mut(slot) {
+            request.number = self.next;
         }
         self.send(slot, wire);
         Ok(())
@@ -294,24 +294,24 @@ impl Flow for FloorFlow {
         let Some(head) = datagram.first_chunk::<HEAD_BYTES>() else { return Ok(None) };
         let slot = head.first_chunk().copied().map(u64::from_le_bytes);
         let Some(slot) = slot.and_then(|slot| usize::try_from(slot).ok()) else { return Ok(None) };
-        let Some(asked) = self.asked.get_mut(slot) else { return Ok(None) };
-        let is_news = asked.number != 0 && asked.number == number(head);
-        if is_news {
-            asked.number = 0;
+        let Some(request) = self.requests.get_mut(slot) else { return Ok(None) };
+        let is_first_reply = request.number != 0 && request.number == number(head);
+        if is_first_reply {
+            request.number = 0;
             // Adapt the timeout as real clients do, or a busy machine would cause duplicate work.
-            let took = wire.now().saturating_sub(asked.sent);
-            let before = self.retry_after - self.retry_after / 64;
-            self.retry_after = before.max(4 * took).max(RETRY_AFTER);
+            let latency = wire.now().saturating_sub(request.sent);
+            let decayed = self.retry_after - self.retry_after / 64;
+            self.retry_after = decayed.max(4 * latency).max(RETRY_AFTER);
         }
-        Ok(is_news.then_some(slot))
+        Ok(is_first_reply.then_some(slot))
     }
 
     /// Retries unanswered requests, which a full buffer may have dropped.
-    fn pass_time(&mut self, wire: &Wire) -> io::Result<()> {
+    fn tick(&mut self, wire: &Wire) -> io::Result<()> {
         self.now = wire.now();
-        for slot in 0..self.asked.len() {
-            let asked = self.asked.get(slot).copied().unwrap_or_default();
-            if asked.number != 0 && self.now - asked.sent >= self.retry_after {
+        for slot in 0..self.requests.len() {
+            let request = self.requests.get(slot).copied().unwrap_or_default();
+            if request.number != 0 && self.now - request.sent >= self.retry_after {
                 self.send(slot, wire);
             }
         }

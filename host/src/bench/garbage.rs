@@ -9,7 +9,7 @@ use super::flood::{Flood, Garbage};
 use super::report::quantile;
 use super::sessions::Sessions;
 use super::statistics::median;
-use super::subject::{Cluster, Driven};
+use super::subject::{Cluster, Workload};
 use super::{BenchArguments, TURNS, progress};
 use crate::text::print::print;
 
@@ -32,7 +32,7 @@ struct Row {
 /// The load that runs during one kind of garbage.
 struct Flooded {
     name: &'static str,
-    load: Driven<Sessions>,
+    load: Workload<Sessions>,
     /// Junk datagrams sent per second in each turn.
     sent: Vec<f64>,
     elections: u64,
@@ -51,10 +51,10 @@ pub fn run(arguments: &BenchArguments, rate: u32) -> io::Result<()> {
         Ok(Flooded { name, load, sent: Vec::new(), elections: 0 })
     };
     let mut all = KINDS.map(load).into_iter().collect::<io::Result<Vec<Flooded>>>()?;
-    let span = Duration::from_secs(u64::from(arguments.seconds)) / TURNS;
+    let duration = Duration::from_secs(u64::from(arguments.seconds)) / TURNS;
     for _ in 0..TURNS {
         for flooded in &mut all {
-            flooded.turn(&mut cluster, span, rate, arguments.seed)?;
+            flooded.turn(&mut cluster, duration, rate, arguments.seed)?;
         }
         progress.inc(1);
     }
@@ -66,7 +66,7 @@ impl Flooded {
     fn turn(
         &mut self,
         cluster: &mut Cluster,
-        span: Duration,
+        duration: Duration,
         rate: u32,
         seed: u64,
     ) -> io::Result<()> {
@@ -80,7 +80,7 @@ impl Flooded {
         let servers = cluster.servers();
         let to = servers.get(cluster.leader).ok_or(io::ErrorKind::NotFound)?.address;
         let flood = garbage.map(|garbage| Flood::start(to, rate, garbage, seed)).transpose()?;
-        cluster.turn(&mut self.load, span)?;
+        cluster.turn(&mut self.load, duration)?;
         self.sent.push(flood.map_or(Ok(0.0), Flood::end)?);
         cluster.find_leader()?;
         let term = cluster.leader_status()?.term;
@@ -90,17 +90,17 @@ impl Flooded {
 }
 
 fn rows(all: &[Flooded], inflight: u16) -> Vec<Row> {
-    let Some(good) = all.first().map(|it| &it.load.measured.rates) else { return Vec::new() };
+    let Some(baseline) = all.first().map(|it| &it.load.measured.rates) else { return Vec::new() };
     let row = |flooded: &Flooded| {
         let Flooded { name, load, sent, elections } = flooded;
-        let pairs = load.measured.rates.iter().zip(good);
-        let left: Vec<f64> = pairs.map(|(ours, theirs)| 100.0 * ours / theirs).collect();
+        let pairs = load.measured.rates.iter().zip(baseline);
+        let percentages: Vec<f64> = pairs.map(|(ours, theirs)| 100.0 * ours / theirs).collect();
         Row {
             garbage: name,
             garbage_per_second: median(sent),
             inflight,
             operations_per_second: load.measured.rate(),
-            left_percent: median(&left),
+            left_percent: median(&percentages),
             p50_us: quantile(&load.measured.latencies, 0.5),
             p99_us: quantile(&load.measured.latencies, 0.99),
             requests_repeated: load.flow.repeated(),

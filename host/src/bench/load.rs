@@ -41,7 +41,7 @@ pub trait Flow {
     ///
     /// # Errors
     /// If an operation failed.
-    fn pass_time(&mut self, wire: &Wire) -> io::Result<()>;
+    fn tick(&mut self, wire: &Wire) -> io::Result<()>;
 }
 
 /// The client's socket and its clock.
@@ -70,7 +70,7 @@ pub struct Load {
 #[derive(Clone, Debug)]
 pub struct Slice {
     /// From the first start to the last completion.
-    pub span: Duration,
+    pub duration: Duration,
     /// The number of completed operations.
     pub finished: u64,
     /// Their latencies, in nanoseconds.
@@ -80,29 +80,29 @@ pub struct Slice {
 impl Wire {
     /// Sends a datagram. Errors count as loss.
     pub fn send(&self, to: SocketAddr, datagram: &[u8]) {
-        let Some(sealing) = &self.sealing else { return self.pass(to, datagram) };
+        let Some(sealing) = &self.sealing else { return self.transmit(to, datagram) };
         let (to, now) = (Addressee { id: None, at: to.into() }, Ticks(self.now()));
-        let pass = &mut |to: Endpoint, datagram: &[u8]| self.pass(to.remote, datagram);
-        sealing.borrow_mut().send(to, datagram, now, pass);
+        let transmit = &mut |to: Endpoint, datagram: &[u8]| self.transmit(to.remote, datagram);
+        sealing.borrow_mut().send(to, datagram, now, transmit);
     }
 
     /// Opens a datagram if it is sealed, and returns its length.
     fn open(&self, from: SocketAddr, datagram: &mut [u8]) -> Option<usize> {
         let Some(sealing) = &self.sealing else { return Some(datagram.len()) };
-        let pass = &mut |to: Endpoint, datagram: &[u8]| self.pass(to.remote, datagram);
-        sealing.borrow_mut().open(from.into(), datagram, Ticks(self.now()), pass).ok().flatten()
+        let transmit = &mut |to: Endpoint, datagram: &[u8]| self.transmit(to.remote, datagram);
+        sealing.borrow_mut().open(from.into(), datagram, Ticks(self.now()), transmit).ok().flatten()
     }
 
-    fn pass(&self, to: SocketAddr, datagram: &[u8]) {
+    fn transmit(&self, to: SocketAddr, datagram: &[u8]) {
         // Skip anything short enough to be a greeting.
         if let Some(front) = datagram.first_chunk().filter(|_| datagram.len() > MEETING_BYTES) {
             self.front.set(*front);
         }
-        self.socket.borrow_mut().send(to.into(), datagram, &mut lose);
+        self.socket.borrow_mut().send(to.into(), datagram, &mut log_send_error);
     }
 
     fn flush(&self) {
-        self.socket.borrow_mut().flush(&mut lose);
+        self.socket.borrow_mut().flush(&mut log_send_error);
     }
 
     /// Microseconds since its creation.
@@ -145,30 +145,31 @@ impl Load {
         self.wire.front.get()
     }
 
-    /// Keeps all slots busy for `span`, and then waits for the operations in progress.
+    /// Keeps all slots busy for `duration`, and then waits for the operations in progress.
     ///
     /// # Errors
     /// If an operation fails, progress stalls, or a signal arrives.
-    pub fn run(&mut self, flow: &mut impl Flow, span: Duration) -> io::Result<Slice> {
+    pub fn run(&mut self, flow: &mut impl Flow, duration: Duration) -> io::Result<Slice> {
         let start = Instant::now();
-        let mut slice = Slice { span, finished: 0, latencies: histogram()? };
-        let mut begun = vec![start; flow.slots()];
+        let mut slice = Slice { duration, finished: 0, latencies: histogram()? };
+        let mut started = vec![start; flow.slots()];
         for slot in 0..flow.slots() {
             flow.start(slot, &self.wire)?;
         }
         let mut busy = flow.slots();
-        let (mut heard, mut checked) = (start, start);
+        let (mut last_answer, mut last_check) = (start, start);
         while busy > 0 {
             while let Some((length, from)) = self.receive()? {
                 let datagram = self.incoming.get(..length).unwrap_or_default();
                 let Some(slot) = flow.receive(from, datagram, &self.wire)? else { continue };
-                heard = Instant::now();
+                last_answer = Instant::now();
                 slice.finished += 1;
-                let Some(begun) = begun.get_mut(slot) else { continue };
-                let took = u64::try_from((heard - *begun).as_nanos()).unwrap_or(u64::MAX);
-                slice.latencies.saturating_record(took);
-                if heard - start < span {
-                    *begun = heard;
+                let Some(started) = started.get_mut(slot) else { continue };
+                let latency =
+                    u64::try_from((last_answer - *started).as_nanos()).unwrap_or(u64::MAX);
+                slice.latencies.saturating_record(latency);
+                if last_answer - start < duration {
+                    *started = last_answer;
                     flow.start(slot, &self.wire)?;
                 } else {
                     busy -= 1;
@@ -176,11 +177,11 @@ impl Load {
             }
             interrupt::check()?;
             let now = Instant::now();
-            if now - checked >= CHECK_INTERVAL {
-                checked = now;
-                flow.pass_time(&self.wire)?;
+            if now - last_check >= CHECK_INTERVAL {
+                last_check = now;
+                flow.tick(&self.wire)?;
             }
-            if now - heard > MAX_SILENCE {
+            if now - last_answer > MAX_SILENCE {
                 return Err(io::Error::other(format!(
                     "{busy} operations without an answer for {} s",
                     MAX_SILENCE.as_secs()
@@ -190,7 +191,7 @@ impl Load {
                 self.wait()?;
             }
         }
-        slice.span = start.elapsed();
+        slice.duration = start.elapsed();
         self.wire.flush();
         Ok(slice)
     }
@@ -233,7 +234,7 @@ pub fn large_buffer_socket(port: u16) -> io::Result<UdpSocket> {
     Ok(socket)
 }
 
-fn lose(to: Endpoint, error: io::Error) {
+fn log_send_error(to: Endpoint, error: io::Error) {
     log::debug!("cannot send a datagram to {to}: {error}");
 }
 

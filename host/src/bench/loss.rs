@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::report::quantile;
 use super::sessions::Sessions;
 use super::statistics::median;
-use super::subject::{Cluster, Driven};
+use super::subject::{Cluster, Workload};
 use super::{BenchArguments, progress};
 use crate::faults::Probability;
 use crate::text::print::print;
@@ -32,7 +32,7 @@ struct Cell {
 struct Lossy {
     loss_percent: u32,
     cluster: Cluster,
-    loads: Vec<Driven<Sessions>>,
+    loads: Vec<Workload<Sessions>>,
 }
 
 /// Starts a cluster per loss rate, loads them in turn, and prints a table.
@@ -52,12 +52,12 @@ pub fn run(arguments: &BenchArguments) -> io::Result<()> {
         let loads = loads.collect::<io::Result<_>>()?;
         all.push(Lossy { loss_percent, cluster, loads });
     }
-    let span = Duration::from_secs(u64::from(arguments.seconds)) / TURNS;
+    let duration = Duration::from_secs(u64::from(arguments.seconds)) / TURNS;
     for _ in 0..TURNS {
-        for place in 0..IN_FLIGHT.len() {
+        for position in 0..IN_FLIGHT.len() {
             for Lossy { cluster, loads, .. } in &mut all {
-                if let Some(load) = loads.get_mut(place) {
-                    cluster.turn(load, span)?;
+                if let Some(load) = loads.get_mut(position) {
+                    cluster.turn(load, duration)?;
                 }
             }
         }
@@ -69,21 +69,21 @@ pub fn run(arguments: &BenchArguments) -> io::Result<()> {
 
 fn cells(all: &[Lossy]) -> Vec<Cell> {
     let mut cells = Vec::with_capacity(LOSSES.len() * IN_FLIGHT.len());
-    for (place, inflight) in IN_FLIGHT.into_iter().enumerate() {
-        let load = |lossy: &Lossy| lossy.loads.get(place).map(|load| load.measured.clone());
-        let Some(good) = all.first().and_then(load) else { continue };
+    for (position, inflight) in IN_FLIGHT.into_iter().enumerate() {
+        let load = |lossy: &Lossy| lossy.loads.get(position).map(|load| load.measured.clone());
+        let Some(lossless) = all.first().and_then(load) else { continue };
         for lossy in all {
-            let (Some(load), Some(measured)) = (lossy.loads.get(place), load(lossy)) else {
+            let (Some(load), Some(measured)) = (lossy.loads.get(position), load(lossy)) else {
                 continue;
             };
-            let pairs = measured.rates.iter().zip(&good.rates);
-            let left: Vec<f64> = pairs.map(|(ours, theirs)| 100.0 * ours / theirs).collect();
+            let pairs = measured.rates.iter().zip(&lossless.rates);
+            let percentages: Vec<f64> = pairs.map(|(ours, theirs)| 100.0 * ours / theirs).collect();
             let [datagrams, processor] = measured.per_command();
             cells.push(Cell {
                 loss_percent: lossy.loss_percent,
                 inflight,
                 operations_per_second: measured.rate(),
-                left_percent: median(&left),
+                left_percent: median(&percentages),
                 p50_us: quantile(&measured.latencies, 0.5),
                 p99_us: quantile(&measured.latencies, 0.99),
                 leader_datagrams_per_command: datagrams,

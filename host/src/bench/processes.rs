@@ -49,24 +49,24 @@ impl Processes {
     ///
     /// # Errors
     /// If one does not answer.
-    pub fn all_counted(&mut self) -> io::Result<Vec<Counted>> {
-        self.processes.iter_mut().map(Process::counted).collect()
+    pub fn all_counters(&mut self) -> io::Result<Vec<Counted>> {
+        self.processes.iter_mut().map(Process::counters).collect()
     }
 
     /// Their total CPU time.
     ///
     /// # Errors
     /// If the kernel does not report it.
-    pub fn processor_time(&self) -> io::Result<Duration> {
-        self.processes.iter().map(|process| processor_time(process.child.id())).sum()
+    pub fn cpu_time(&self) -> io::Result<Duration> {
+        self.processes.iter().map(|process| cpu_time(process.child.id())).sum()
     }
 
     /// Kills a process.
     ///
     /// # Errors
     /// If it cannot be killed.
-    pub fn kill(&mut self, place: usize) -> io::Result<()> {
-        let process = self.processes.get_mut(place).ok_or(io::ErrorKind::NotFound)?;
+    pub fn kill(&mut self, position: usize) -> io::Result<()> {
+        let process = self.processes.get_mut(position).ok_or(io::ErrorKind::NotFound)?;
         process.child.kill()
     }
 
@@ -74,8 +74,8 @@ impl Processes {
     ///
     /// # Errors
     /// If it cannot be killed or started.
-    pub fn restart(&mut self, place: usize) -> io::Result<()> {
-        let process = self.processes.get_mut(place).ok_or(io::ErrorKind::NotFound)?;
+    pub fn restart(&mut self, position: usize) -> io::Result<()> {
+        let process = self.processes.get_mut(position).ok_or(io::ErrorKind::NotFound)?;
         process.child.kill()?;
         process.child.wait()?;
         let program = std::mem::take(&mut process.program);
@@ -99,7 +99,7 @@ impl Process {
         Ok(Self { program, arguments, child, input, output: BufReader::new(output) })
     }
 
-    fn counted(&mut self) -> io::Result<Counted> {
+    fn counters(&mut self) -> io::Result<Counted> {
         self.input.write_all(b"\n")?;
         let mut line = String::new();
         self.output.read_line(&mut line)?;
@@ -125,11 +125,11 @@ impl Drop for Processes {
 pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
     const FIRST_PORT: u16 = 32_000;
     // Recent claims are kept, so that a new node gets no datagrams meant for an earlier one.
-    const KEPT: usize = 64;
+    const RECENT_CLAIMS: usize = 64;
     static CLAIMS: Mutex<Vec<Port>> = Mutex::new(Vec::new());
 
     let mut claims = CLAIMS.lock().unwrap_or_else(PoisonError::into_inner);
-    claims.truncate(KEPT);
+    claims.truncate(RECENT_CLAIMS);
     let new = ports::free_ports(count, FIRST_PORT, &[])?;
     let numbers = new.iter().map(|port| port.address.port()).collect();
     claims.splice(..0, new);
@@ -138,13 +138,13 @@ pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
 
 /// Reads the process's CPU clock, which also counts the threads that have ended.
 #[cfg(linux)]
-fn processor_time(process: u32) -> io::Result<Duration> {
+fn cpu_time(process: u32) -> io::Result<Duration> {
     let process = nix::unistd::Pid::from_raw(process.cast_signed());
     Ok(nix::time::clock_getcpuclockid(process)?.now()?.into())
 }
 
 #[cfg(not(linux))]
-fn processor_time(_: u32) -> io::Result<Duration> {
+fn cpu_time(_: u32) -> io::Result<Duration> {
     Err(io::Error::other("the CPU time of another process is only available on Linux"))
 }
 
@@ -161,9 +161,9 @@ mod tests {
             while used() < Duration::from_millis(20) {}
             used()
         };
-        let before = processor_time(std::process::id()).unwrap();
+        let before = cpu_time(std::process::id()).unwrap();
         let used = std::thread::spawn(work).join().unwrap();
-        assert!(processor_time(std::process::id()).unwrap() >= before + used);
+        assert!(cpu_time(std::process::id()).unwrap() >= before + used);
     }
 
     #[test]

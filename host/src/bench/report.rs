@@ -204,12 +204,12 @@ impl Comparison {
 impl Durable {
     /// Builds the comparison.
     pub fn new(cluster: &Measured, floor: &Measured, syncs: &SyncFloor) -> Self {
-        let each = |count: u64| as_float(count) / as_float(cluster.finished.max(1));
+        let per_command = |count: u64| as_float(count) / as_float(cluster.finished.max(1));
         let [ours, theirs, sync_p50_us] =
             [&cluster.latencies, &floor.latencies, &syncs.latencies].map(|it| quantile(it, 0.5));
         Self {
-            leader_syncs_per_command: each(cluster.leader.syncs),
-            syncs_per_command: each(cluster.all.syncs),
+            leader_syncs_per_command: per_command(cluster.leader.syncs),
+            syncs_per_command: per_command(cluster.all.syncs),
             sync_p50_us,
             sync_p90_us: quantile(&syncs.latencies, 0.9),
             syncs_per_second: syncs.rate(),
@@ -269,8 +269,8 @@ pub fn print_tables(reports: &[Comparison]) -> io::Result<()> {
 /// Prints the table of the durable floor, if that was measured.
 fn print_durable_floor(reports: &[Comparison]) -> io::Result<()> {
     let rows = reports.iter().filter_map(|it| Some((it.inflight, it.durable_floor.as_ref()?)));
-    for (place, (inflight, it)) in rows.enumerate() {
-        if place == 0 {
+    for (position, (inflight, it)) in rows.enumerate() {
+        if position == 0 {
             print(
                 &"\n| in flight | durable floor: all syncs/command | its p50 above the floor's / loop's p50 | its rate / floor's rate | cluster's rate / its rate |",
             )?;
@@ -294,7 +294,7 @@ impl Figures {
     fn of(measured: &Measured) -> Self {
         let Measured { rates, latencies, finished, leader, all, .. } = measured;
         let [datagrams, processor] = measured.per_command();
-        let each = |count: u64| as_float(count) / as_float((*finished).max(1));
+        let per_command = |count: u64| as_float(count) / as_float((*finished).max(1));
         Self {
             operations: *finished,
             operations_per_second: measured.rate(),
@@ -304,10 +304,10 @@ impl Figures {
             p99_us: quantile(latencies, 0.99),
             p999_us: quantile(latencies, 0.999),
             leader_datagrams_per_command: datagrams,
-            leader_bytes_per_command: each(leader.sent_bytes),
-            leader_waits_per_command: each(leader.waits),
-            leader_calls_per_command: each(leader.calls),
-            all_calls_per_command: each(all.calls),
+            leader_bytes_per_command: per_command(leader.sent_bytes),
+            leader_waits_per_command: per_command(leader.waits),
+            leader_calls_per_command: per_command(leader.calls),
+            all_calls_per_command: per_command(all.calls),
             processor_us_per_command: processor,
         }
     }
@@ -318,9 +318,9 @@ fn row(
     cluster: &Figures,
     floor: &Figures,
     digits: usize,
-    take: impl Fn(&Figures) -> f64,
+    figure: impl Fn(&Figures) -> f64,
 ) -> io::Result<()> {
-    let (ours, theirs) = (take(cluster), take(floor));
+    let (ours, theirs) = (figure(cluster), figure(floor));
     let ratio = ours / theirs;
     print(&format_args!("{name:28}{ours:>12.digits$}{theirs:>12.digits$}{ratio:>8.3}"))
 }

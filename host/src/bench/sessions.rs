@@ -21,7 +21,7 @@ pub struct Sessions {
     /// Slots by client id.
     slots: HashMap<u64, usize>,
     /// The next slot to check for a timeout.
-    checked: usize,
+    next_to_check: usize,
     outgoing: Box<[u8]>,
     /// The lengths of the last request and the last answer.
     pub request_bytes: usize,
@@ -50,7 +50,7 @@ impl Sessions {
         Ok(Self {
             sessions: clients.into_iter().map(session).collect(),
             slots,
-            checked: 0,
+            next_to_check: 0,
             outgoing: vec![0; usize::from(DATAGRAM_BYTES)].into_boxed_slice(),
             request_bytes: 0,
             reply_bytes: 0,
@@ -105,7 +105,7 @@ impl Flow for Sessions {
 
     fn start(&mut self, slot: usize, wire: &Wire) -> io::Result<()> {
         let Some(session) = self.sessions.get_mut(slot) else { return Ok(()) };
-        session.pass_time(wire);
+        session.tick(wire);
         let started = session.client.command(&session.command);
         started.map_err(|error| io::Error::other(format!("not started: {error:?}")))?;
         self.poll(slot, wire).map(drop)
@@ -128,17 +128,17 @@ impl Flow for Sessions {
             return Ok(None);
         }
         self.reply_bytes = datagram.len();
-        let has_ended = self.poll(slot, wire)?;
-        Ok(has_ended.then_some(slot))
+        let is_finished = self.poll(slot, wire)?;
+        Ok(is_finished.then_some(slot))
     }
 
     /// Checks only some sessions per call, since checking all would take CPU time from the cluster.
-    fn pass_time(&mut self, wire: &Wire) -> io::Result<()> {
+    fn tick(&mut self, wire: &Wire) -> io::Result<()> {
         for _ in 0..self.sessions.len().min(CHECKED_AT_ONCE) {
-            let slot = self.checked;
-            self.checked = (slot + 1) % self.sessions.len();
+            let slot = self.next_to_check;
+            self.next_to_check = (slot + 1) % self.sessions.len();
             if let Some(session) = self.sessions.get_mut(slot) {
-                session.pass_time(wire);
+                session.tick(wire);
             }
             self.poll(slot, wire)?;
         }
@@ -147,7 +147,7 @@ impl Flow for Sessions {
 }
 
 impl Session {
-    fn pass_time(&mut self, wire: &Wire) {
+    fn tick(&mut self, wire: &Wire) {
         let now = Ticks(wire.now());
         self.client.tick(now.since(self.clock));
         self.clock = now;

@@ -61,18 +61,18 @@ struct Bench<'a> {
     cluster: Cluster,
     load: Load,
     sessions: Sessions,
-    idle: Sum,
-    sending: Sum,
-    spans_ms: Vec<f64>,
+    idle: Totals,
+    sending: Totals,
+    transfer_times_ms: Vec<f64>,
     chunks: u32,
     heartbeats: u32,
 }
 
 /// Accumulated results.
-struct Sum {
+struct Totals {
     latencies: Histogram<u64>,
     finished: u64,
-    span: Duration,
+    duration: Duration,
 }
 
 /// Alternates idle periods with new nodes joining, and prints the latencies of both.
@@ -109,8 +109,8 @@ impl<'a> Bench<'a> {
         let mut sessions = sessions(arguments.inflight.unwrap_or(1))?;
         load.run(&mut sessions, WARM_UP)?;
         cluster.find_leader()?;
-        let (idle, sending) = (Sum::new()?, Sum::new()?);
-        let spans_ms = Vec::new();
+        let (idle, sending) = (Totals::new()?, Totals::new()?);
+        let transfer_times_ms = Vec::new();
         Ok(Self {
             arguments,
             cluster,
@@ -118,15 +118,15 @@ impl<'a> Bench<'a> {
             sessions,
             idle,
             sending,
-            spans_ms,
+            transfer_times_ms,
             chunks: 0,
             heartbeats: 0,
         })
     }
 
-    fn idle_for(&mut self, span: Duration) -> io::Result<()> {
+    fn idle_for(&mut self, duration: Duration) -> io::Result<()> {
         let start = Instant::now();
-        while start.elapsed() < span {
+        while start.elapsed() < duration {
             let slice = self.load.run(&mut self.sessions, SLICE)?;
             self.idle.add(&slice)?;
         }
@@ -138,40 +138,42 @@ impl<'a> Bench<'a> {
     fn transfer(&mut self) -> io::Result<()> {
         let ports = free_ports(1)?;
         let port = *ports.first().ok_or(io::ErrorKind::NotFound)?;
-        let first = self.cluster.leader_status()?;
+        let initial = self.cluster.leader_status()?;
         let start = Instant::now();
-        let joined = Processes::start(&[self.joining(port)])?;
-        let mut asked = key::session(&servers_on(&ports))?;
+        let learner_process = Processes::start(&[self.learner_arguments(port)])?;
+        let mut learner_session = key::session(&servers_on(&ports))?;
         // It does not answer while restoring the state.
-        asked.limit(SILENCE_LIMIT);
-        let (mut before, mut last_chunk) = (first, start);
+        learner_session.limit(SILENCE_LIMIT);
+        let (mut before, mut last_chunk) = (initial, start);
         loop {
             let slice = self.load.run(&mut self.sessions, SLICE)?;
-            let now = self.cluster.leader_status()?;
-            if now.term != first.term {
+            let status = self.cluster.leader_status()?;
+            if status.term != initial.term {
                 return Err(io::Error::other(
                     "another leader was elected during a transfer, so there are no figures: try a \
                      longer --election",
                 ));
             }
-            let sent = now.counters.chunks_sent.saturating_sub(before.counters.chunks_sent);
+            let sent = status.counters.chunks_sent.saturating_sub(before.counters.chunks_sent);
             if sent > 0 {
                 last_chunk = Instant::now();
                 self.sending.add(&slice)?;
                 self.chunks = self.chunks.saturating_add(sent);
-                let beats = now.counters.heartbeats.saturating_sub(before.counters.heartbeats);
-                self.heartbeats = self.heartbeats.saturating_add(beats);
+                let heartbeats =
+                    status.counters.heartbeats.saturating_sub(before.counters.heartbeats);
+                self.heartbeats = self.heartbeats.saturating_add(heartbeats);
             }
-            before = now;
-            // Until then it may not be listening.
-            if now.counters.chunks_sent > first.counters.chunks_sent {
-                let learner = asked.status(0).map_err(|why| io::Error::other(why.to_string()))?;
+            before = status;
+            // The learner may not be listening before the first chunk is sent.
+            if status.counters.chunks_sent > initial.counters.chunks_sent {
+                let learner =
+                    learner_session.status(0).map_err(|why| io::Error::other(why.to_string()))?;
                 if learner.counters.snapshots_installed > 0 {
                     break;
                 }
             }
-            // A slow transfer may go on, unless it only repeats itself.
-            let total = now.counters.chunks_sent.saturating_sub(first.counters.chunks_sent);
+            // Allow a slow transfer, but not one that stalls or keeps restarting.
+            let total = status.counters.chunks_sent.saturating_sub(initial.counters.chunks_sent);
             if last_chunk.elapsed() > SILENCE_LIMIT || total > MAX_CHUNKS {
                 return Err(io::Error::other(format!(
                     "the new node did not get the snapshot: {total} chunks were sent in {} s",
@@ -179,16 +181,16 @@ impl<'a> Bench<'a> {
                 )));
             }
         }
-        self.spans_ms.push(start.elapsed().as_secs_f64() * 1000.0);
+        self.transfer_times_ms.push(start.elapsed().as_secs_f64() * 1000.0);
         let mut operator = key::session(&self.cluster.servers())?;
         operator.limit(SILENCE_LIMIT);
         let removed = operator.change_members(Change::Remove(NodeId(u32::from(port))));
         removed.map_err(|why| io::Error::other(why.to_string()))?;
-        drop(joined);
+        drop(learner_process);
         Ok(())
     }
 
-    fn joining(&self, port: u16) -> Vec<String> {
+    fn learner_arguments(&self, port: u16) -> Vec<String> {
         let servers = self.cluster.servers();
         let servers: Vec<String> = servers.iter().map(|it| it.address.to_string()).collect();
         let mut line = ["node", "--counted", "--learner", "--memory"].map(str::to_owned).to_vec();
@@ -205,8 +207,8 @@ impl<'a> Bench<'a> {
             size_bytes: self.arguments.size,
             inflight: self.arguments.inflight.unwrap_or(1),
             state_bytes: KEYS * MAX_VALUE_BYTES,
-            transfers: self.spans_ms.len(),
-            median_transfer_ms: median(&self.spans_ms),
+            transfers: self.transfer_times_ms.len(),
+            median_transfer_ms: median(&self.transfer_times_ms),
             chunks: self.chunks,
             heartbeats: self.heartbeats,
             p50_ratio: sending.p50_us / idle.p50_us,
@@ -217,14 +219,14 @@ impl<'a> Bench<'a> {
     }
 }
 
-impl Sum {
+impl Totals {
     fn new() -> io::Result<Self> {
-        Ok(Self { latencies: histogram()?, finished: 0, span: Duration::ZERO })
+        Ok(Self { latencies: histogram()?, finished: 0, duration: Duration::ZERO })
     }
 
     fn add(&mut self, slice: &Slice) -> io::Result<()> {
         self.finished += slice.finished;
-        self.span += slice.span;
+        self.duration += slice.duration;
         self.latencies.add(&slice.latencies).map_err(io::Error::other)
     }
 
@@ -232,7 +234,7 @@ impl Sum {
         let at = |part| quantile(&self.latencies, part);
         Figures {
             operations: self.finished,
-            operations_per_second: per_second(self.finished, self.span),
+            operations_per_second: per_second(self.finished, self.duration),
             p50_us: at(0.5),
             p99_us: at(0.99),
             p999_us: at(0.999),
@@ -298,8 +300,8 @@ impl Flow for Filling {
         self.sessions.receive(from, datagram, wire)
     }
 
-    fn pass_time(&mut self, wire: &Wire) -> io::Result<()> {
-        self.sessions.pass_time(wire)
+    fn tick(&mut self, wire: &Wire) -> io::Result<()> {
+        self.sessions.tick(wire)
     }
 }
 

@@ -42,7 +42,7 @@ pub struct Floor {
 }
 
 /// A load and its results.
-pub struct Driven<F> {
+pub struct Workload<F> {
     load: Load,
     /// The workload.
     pub flow: F,
@@ -87,27 +87,27 @@ impl Cluster {
     ) -> io::Result<Self> {
         let folder = directory.map(Folder::take).transpose()?;
         let ports = free_ports(usize::from(arguments.nodes))?;
-        let node = |(place, port): (usize, &u16)| {
+        let node = |(position, port): (usize, &u16)| {
             let mut line = vec!["node".to_owned(), "--counted".to_owned()];
             line.extend(["--my_port".to_owned(), port.to_string()]);
             line.extend(["--profile".to_owned(), arguments.timing.profile.to_string()]);
-            if let Some(span) = arguments.timing.heartbeat {
-                line.extend(["--heartbeat".to_owned(), duration::format(span)]);
+            if let Some(duration) = arguments.timing.heartbeat {
+                line.extend(["--heartbeat".to_owned(), duration::format(duration)]);
             }
             if let Some(range) = arguments.timing.election {
                 line.extend(["--election".to_owned(), range.to_string()]);
             }
             if let Some(loss) = loss {
-                let seed = arguments.seed.wrapping_add(place as u64);
+                let seed = arguments.seed.wrapping_add(position as u64);
                 line.extend(["--loss".to_owned(), loss.to_string()]);
                 line.extend(["--fault-seed".to_owned(), seed.to_string()]);
             }
-            if arguments.inflight.is_some_and(|inflight| inflight > SERVED_BY_DEFAULT) {
+            if arguments.inflight.is_some_and(|inflight| inflight > DEFAULT_MAX_IN_FLIGHT) {
                 line.extend(["--sessions".to_owned(), MAX_SESSIONS.to_string()]);
             }
             if let Some(folder) = &folder {
-                let own = folder.of(place).display().to_string();
-                line.extend(["--data-dir".to_owned(), own]);
+                let data_dir = folder.of(position).display().to_string();
+                line.extend(["--data-dir".to_owned(), data_dir]);
             }
             line.push("--other_ports".to_owned());
             line.extend(ports.iter().filter(|other| *other != port).map(u16::to_string));
@@ -128,22 +128,26 @@ impl Cluster {
         &mut self,
         arguments: &BenchArguments,
         inflight: u16,
-    ) -> io::Result<Driven<Sessions>> {
+    ) -> io::Result<Workload<Sessions>> {
         let clients = (0..inflight).map(|_| client(&self.servers()));
         let clients: io::Result<Vec<_>> = clients.collect();
-        let mut driven = Driven::of_clients(clients?, arguments)?;
-        self.turn(&mut driven, WARM_UP)?;
-        driven.measured = Measured::new()?;
+        let mut workload = Workload::of_clients(clients?, arguments)?;
+        self.turn(&mut workload, WARM_UP)?;
+        workload.measured = Measured::new()?;
         self.find_leader()?;
-        Ok(driven)
+        Ok(workload)
     }
 
-    /// Runs the load for `span`.
+    /// Runs the load for `duration`.
     ///
     /// # Errors
     /// If a command fails.
-    pub fn turn(&mut self, driven: &mut Driven<Sessions>, span: Duration) -> io::Result<()> {
-        driven.turn(&mut self.processes, span)
+    pub fn turn(
+        &mut self,
+        workload: &mut Workload<Sessions>,
+        duration: Duration,
+    ) -> io::Result<()> {
+        workload.turn(&mut self.processes, duration)
     }
 
     /// The nodes' data directory, if they are durable.
@@ -215,13 +219,13 @@ impl Cluster {
     /// If it does not come back.
     pub fn restart_follower(&mut self) -> io::Result<()> {
         let leader = self.leader_status()?;
-        let place = usize::from(self.leader == 0);
-        self.processes.restart(place)?;
+        let position = usize::from(self.leader == 0);
+        self.processes.restart(position)?;
         let deadline = Instant::now() + START_LIMIT;
         // On a busy machine the leader may change meanwhile.
         let follows = |status: Status| status.leader.is_some() && status.commit >= leader.commit;
         let mut session = key::session(&self.servers())?;
-        while !session.status(place).is_ok_and(follows) {
+        while !session.status(position).is_ok_and(follows) {
             if Instant::now() >= deadline {
                 return Err(io::Error::other("a restarted node did not rejoin"));
             }
@@ -238,10 +242,10 @@ impl Cluster {
         let mut session = key::session(&self.servers())?;
         let deadline = Instant::now() + START_LIMIT;
         while Instant::now() < deadline {
-            let mut leads = |place: &usize| {
-                session.status(*place).is_ok_and(|status| status.role == RoleName::Leader)
+            let mut leads = |position: &usize| {
+                session.status(*position).is_ok_and(|status| status.role == RoleName::Leader)
             };
-            if let Some(leader) = (0..self.ports.len()).find(|place| leads(place)) {
+            if let Some(leader) = (0..self.ports.len()).find(|position| leads(position)) {
                 self.leader = leader;
                 return Ok(());
             }
@@ -259,11 +263,11 @@ impl Floor {
     pub fn start(nodes: u8, sizes: Sizes, directory: Option<&Path>) -> io::Result<Self> {
         let ports = free_ports(usize::from(nodes))?;
         let followers: Vec<String> = ports.iter().skip(1).map(u16::to_string).collect();
-        let process = |(place, port): (usize, &u16)| {
+        let process = |(position, port): (usize, &u16)| {
             let mut line = vec!["floor".to_owned(), "--port".to_owned(), port.to_string()];
             line.extend(directory.map(|path| format!("--data-dir={}", path.display())));
             line.extend(["--sizes".to_owned(), sizes.to_string(), "--followers".to_owned()]);
-            line.extend(followers.iter().filter(|_| place == 0).cloned());
+            line.extend(followers.iter().filter(|_| position == 0).cloned());
             line
         };
         let lines: Vec<Vec<String>> = ports.iter().enumerate().map(process).collect();
@@ -279,14 +283,15 @@ impl Floor {
         let numbers = [usize::from(arguments.size), sizes.reply];
         let numbers = numbers.into_iter().chain(ports.iter().copied().map(usize::from));
         let numbers: Vec<String> = numbers.map(|number| number.to_string()).collect();
-        let line = |place: usize| [&["node".to_owned(), place.to_string()], &*numbers].concat();
+        let line =
+            |position: usize| [&["node".to_owned(), position.to_string()], &*numbers].concat();
         let lines: Vec<Vec<String>> = (0..ports.len()).map(line).collect();
         Self::of(Processes::start_program(program, &lines)?, &ports)
     }
 
     fn of(mut processes: Processes, ports: &[u16]) -> io::Result<Self> {
         // A process that answers has bound its socket.
-        processes.all_counted()?;
+        processes.all_counters()?;
         let leader = ports.first().copied().map(loopback);
         Ok(Self { processes, leader: leader.ok_or(io::ErrorKind::NotFound)? })
     }
@@ -295,24 +300,28 @@ impl Floor {
     ///
     /// # Errors
     /// If it stalls.
-    pub fn load(&mut self, inflight: u16, sizes: Sizes) -> io::Result<Driven<FloorFlow>> {
+    pub fn load(&mut self, inflight: u16, sizes: Sizes) -> io::Result<Workload<FloorFlow>> {
         let flow = FloorFlow::new(self.leader, usize::from(inflight), sizes.request);
-        let mut driven = Driven::new(flow, Load::plain()?)?;
-        self.turn(&mut driven, WARM_UP)?;
-        driven.measured = Measured::new()?;
-        Ok(driven)
+        let mut workload = Workload::new(flow, Load::plain()?)?;
+        self.turn(&mut workload, WARM_UP)?;
+        workload.measured = Measured::new()?;
+        Ok(workload)
     }
 
-    /// Runs the load for `span`.
+    /// Runs the load for `duration`.
     ///
     /// # Errors
     /// If it stalls.
-    pub fn turn(&mut self, driven: &mut Driven<FloorFlow>, span: Duration) -> io::Result<()> {
-        driven.turn(&mut self.processes, span)
+    pub fn turn(
+        &mut self,
+        workload: &mut Workload<FloorFlow>,
+        duration: Duration,
+    ) -> io::Result<()> {
+        workload.turn(&mut self.processes, duration)
     }
 }
 
-impl Driven<Sessions> {
+impl Workload<Sessions> {
     /// Creates sessions for these clients, without sending anything.
     ///
     /// # Errors
@@ -326,13 +335,13 @@ impl Driven<Sessions> {
     }
 }
 
-impl<F: Flow> Driven<F> {
+impl<F: Flow> Workload<F> {
     /// Runs one operation per slot, and returns the time until all have completed.
     ///
     /// # Errors
     /// If one fails.
     pub fn once(&mut self) -> io::Result<Duration> {
-        Ok(self.load.run(&mut self.flow, Duration::ZERO)?.span)
+        Ok(self.load.run(&mut self.flow, Duration::ZERO)?.duration)
     }
 
     /// The header of the last request sent.
@@ -344,20 +353,20 @@ impl<F: Flow> Driven<F> {
         Ok(Self { load, flow, measured: Measured::new()? })
     }
 
-    fn turn(&mut self, processes: &mut Processes, span: Duration) -> io::Result<()> {
-        let (counted, processor) = (processes.all_counted()?, processes.processor_time()?);
-        let slice = self.load.run(&mut self.flow, span)?;
+    fn turn(&mut self, processes: &mut Processes, duration: Duration) -> io::Result<()> {
+        let (counters_before, processor) = (processes.all_counters()?, processes.cpu_time()?);
+        let slice = self.load.run(&mut self.flow, duration)?;
         let measured = &mut self.measured;
-        measured.processor += processes.processor_time()?.saturating_sub(processor);
-        let after = processes.all_counted()?;
-        let since = after.iter().zip(&counted).map(|(after, before)| after.since(before));
+        measured.processor += processes.cpu_time()?.saturating_sub(processor);
+        let after = processes.all_counters()?;
+        let since = after.iter().zip(&counters_before).map(|(after, before)| after.since(before));
         let sum = since.clone().fold(Counted::default(), |sum, since| sum.plus(&since));
         measured.all = measured.all.plus(&sum);
         // Leaders may change, so take the process that sent most in this turn.
         let leader = since.max_by_key(|since| since.sent).unwrap_or_default();
         measured.leader = measured.leader.plus(&leader);
         measured.finished += slice.finished;
-        measured.rates.push(per_second(slice.finished, slice.span));
+        measured.rates.push(per_second(slice.finished, slice.duration));
         measured.latencies.add(&slice.latencies).map_err(io::Error::other)
     }
 }
@@ -387,7 +396,7 @@ impl Measured {
 }
 
 /// Slightly below a node's default session limit.
-const SERVED_BY_DEFAULT: u16 = 1024 - 48;
+const DEFAULT_MAX_IN_FLIGHT: u16 = 1024 - 48;
 const WARM_UP: Duration = Duration::from_millis(200);
 const START_LIMIT: Duration = Duration::from_secs(20);
 const STATUS_LIMIT: Duration = Duration::from_secs(30);

@@ -18,7 +18,7 @@ use super::load::{Flow, Load, Wire};
 use super::report::quantile;
 use super::sessions::Sessions;
 use super::statistics::median;
-use super::subject::{Cluster, Driven};
+use super::subject::{Cluster, Workload};
 use super::{BenchArguments, TURNS, progress};
 use crate::os::thread::JoinHandle;
 use crate::settings::key;
@@ -44,37 +44,42 @@ struct Row {
 pub fn run(arguments: &BenchArguments, watchers: u16) -> io::Result<()> {
     let progress = progress(u64::from(TURNS));
     let inflight = arguments.inflight.unwrap_or(1);
-    let begin = || {
+    let start_cluster = || {
         let mut cluster = Cluster::start(arguments, arguments.loss)?;
         let session = key::session(&cluster.servers())?;
         coracle_store::Client::new(session).need_versions().map_err(io::Error::other)?;
         let load = cluster.load(arguments, inflight)?;
         Ok::<_, io::Error>((cluster, load))
     };
-    let (mut quiet, mut alone) = begin()?;
-    let (mut watched, mut beside) = begin()?;
-    let watching = Watching::start(watched.servers(), watchers)?;
-    let span = Duration::from_secs(u64::from(arguments.seconds)) / TURNS;
+    let (mut quiet, mut baseline) = start_cluster()?;
+    let (mut watched, mut with_watchers) = start_cluster()?;
+    let watching = WatcherThread::start(watched.servers(), watchers)?;
+    let duration = Duration::from_secs(u64::from(arguments.seconds)) / TURNS;
     for _ in 0..TURNS {
-        quiet.turn(&mut alone, span)?;
-        watched.turn(&mut beside, span)?;
+        quiet.turn(&mut baseline, duration)?;
+        watched.turn(&mut with_watchers, duration)?;
         progress.inc(1);
     }
     watching.end()?;
     progress.finish_and_clear();
-    let rows = [(0, &alone), (watchers, &beside)]
-        .map(|(watchers, load)| row(watchers, load, inflight, &alone));
+    let rows = [(0, &baseline), (watchers, &with_watchers)]
+        .map(|(watchers, load)| row(watchers, load, inflight, &baseline));
     print_all(&rows, arguments.json)
 }
 
-fn row(watchers: u16, load: &Driven<Sessions>, inflight: u16, alone: &Driven<Sessions>) -> Row {
-    let pairs = load.measured.rates.iter().zip(&alone.measured.rates);
-    let left: Vec<f64> = pairs.map(|(ours, theirs)| 100.0 * ours / theirs).collect();
+fn row(
+    watchers: u16,
+    load: &Workload<Sessions>,
+    inflight: u16,
+    baseline: &Workload<Sessions>,
+) -> Row {
+    let pairs = load.measured.rates.iter().zip(&baseline.measured.rates);
+    let percentages: Vec<f64> = pairs.map(|(ours, theirs)| 100.0 * ours / theirs).collect();
     Row {
         watchers,
         inflight,
         operations_per_second: load.measured.rate(),
-        left_percent: median(&left),
+        left_percent: median(&percentages),
         p50_us: quantile(&load.measured.latencies, 0.5),
         p99_us: quantile(&load.measured.latencies, 0.99),
     }
@@ -96,28 +101,28 @@ fn print_all(rows: &[Row], is_json: bool) -> io::Result<()> {
 }
 
 /// A thread that keeps the watchers polling.
-struct Watching {
-    is_over: Arc<AtomicBool>,
+struct WatcherThread {
+    should_stop: Arc<AtomicBool>,
     thread: JoinHandle<io::Result<()>>,
 }
 
-impl Watching {
+impl WatcherThread {
     fn start(servers: Vec<Server<SocketAddr>>, count: u16) -> io::Result<Self> {
         let mut watchers = Watchers::new(&servers, count)?;
-        let is_over = Arc::new(AtomicBool::new(false));
-        let ends = Arc::clone(&is_over);
+        let should_stop = Arc::new(AtomicBool::new(false));
+        let stop_flag = Arc::clone(&should_stop);
         let thread = threads::spawn("watchers", move || {
             let mut load = Load::new()?;
-            while !ends.load(Ordering::Relaxed) {
+            while !stop_flag.load(Ordering::Relaxed) {
                 load.run(&mut watchers, ROUND)?;
             }
             Ok(())
         })?;
-        Ok(Self { is_over, thread })
+        Ok(Self { should_stop, thread })
     }
 
     fn end(self) -> io::Result<()> {
-        self.is_over.store(true, Ordering::Relaxed);
+        self.should_stop.store(true, Ordering::Relaxed);
         self.thread.join().unwrap_or_else(|_| Err(io::Error::other("the watchers have failed")))
     }
 }
@@ -128,7 +133,7 @@ struct Watchers {
     clients: Vec<Box<HostClient>>,
     clocks: Vec<Ticks>,
     /// When their clocks were last updated.
-    checked: u64,
+    last_check: u64,
     outgoing: Box<[u8]>,
 }
 
@@ -140,7 +145,7 @@ impl Watchers {
         Ok(Self {
             clients: clients.collect::<io::Result<_>>()?,
             clocks: vec![Ticks(0); usize::from(count)],
-            checked: 0,
+            last_check: 0,
             outgoing: vec![0; usize::from(DATAGRAM_BYTES)].into_boxed_slice(),
         })
     }
@@ -162,7 +167,7 @@ impl Watchers {
         }
     }
 
-    fn tell_time(&mut self, slot: usize, wire: &Wire) {
+    fn advance_clock(&mut self, slot: usize, wire: &Wire) {
         let now = Ticks(wire.now());
         if let (Some(client), Some(clock)) = (self.clients.get_mut(slot), self.clocks.get_mut(slot))
         {
@@ -177,7 +182,7 @@ impl Flow for Watchers {
     }
 
     fn start(&mut self, slot: usize, wire: &Wire) -> io::Result<()> {
-        self.tell_time(slot, wire);
+        self.advance_clock(slot, wire);
         let key = Key::new(format!("watched {slot}").as_bytes()).unwrap_or_default();
         let from = Cursor { version: u64::MAX, skip: 0 };
         let query = postcard::to_vec(&Query::Changes { key, is_prefix: false, from });
@@ -198,7 +203,7 @@ impl Flow for Watchers {
         let id = client_of(datagram);
         let slot = self.clients.iter().position(|client| Some(client.id()) == id);
         let Some(slot) = slot else { return Ok(None) };
-        self.tell_time(slot, wire);
+        self.advance_clock(slot, wire);
         if let Some(client) = self.clients.get_mut(slot)
             && let Err(error) = client.step(from, datagram)
         {
@@ -207,14 +212,14 @@ impl Flow for Watchers {
         Ok(self.poll(slot, wire)?.then_some(slot))
     }
 
-    fn pass_time(&mut self, wire: &Wire) -> io::Result<()> {
+    fn tick(&mut self, wire: &Wire) -> io::Result<()> {
         // Check rarely: watchers are not urgent, and must cost little themselves.
-        if wire.now() < self.checked + CHECK_INTERVAL {
+        if wire.now() < self.last_check + CHECK_INTERVAL {
             return Ok(());
         }
-        self.checked = wire.now();
+        self.last_check = wire.now();
         for slot in 0..self.clients.len() {
-            self.tell_time(slot, wire);
+            self.advance_clock(slot, wire);
             self.poll(slot, wire)?;
         }
         Ok(())
