@@ -61,14 +61,14 @@ struct Device {
 }
 
 /// Why a command did not finish.
-enum Stopped {
+enum BoardError {
     /// Nothing has changed.
     Refused(String),
     /// The board has changed, or may have.
     InPart(String),
 }
 
-impl From<String> for Stopped {
+impl From<String> for BoardError {
     fn from(why: String) -> Self {
         Self::Refused(why)
     }
@@ -94,15 +94,15 @@ pub fn run(arguments: &BoardArguments) -> ExitCode {
     };
     match done {
         Ok(answer) => give_done(&answer),
-        Err(Stopped::Refused(why)) => failed(format_args!("error: {why}; nothing happened")),
-        Err(Stopped::InPart(why)) => {
+        Err(BoardError::Refused(why)) => failed(format_args!("error: {why}; nothing happened")),
+        Err(BoardError::InPart(why)) => {
             complain(format_args!("done in part: {why}"));
             ExitCode::from(IN_PART)
         }
     }
 }
 
-fn replace_keys(path: &Path) -> Result<String, Stopped> {
+fn replace_keys(path: &Path) -> Result<String, BoardError> {
     if key::keys().is_none() {
         let adopted =
             config_file::current().and_then(|file| file.map(ConfigFile::adopt).transpose());
@@ -116,7 +116,7 @@ fn replace_keys(path: &Path) -> Result<String, Stopped> {
         return Err("the board is not set up: run `coracle board setup`".to_owned().into());
     }
     port.save(&[line])?;
-    let after = port.status().map_err(Stopped::InPart)?;
+    let after = port.status().map_err(BoardError::InPart)?;
     let names = after.get("keys").unwrap_or_default();
     if before.get("leader").is_some() {
         // The board believes in its leader for up to an election timeout.
@@ -124,8 +124,8 @@ fn replace_keys(path: &Path) -> Result<String, Stopped> {
         let longest = Duration::from_millis(longest.unwrap_or(0));
         thread::sleep(longest);
         let heard = port.wait(LEADER_LIMIT + longest, |status| status.get("leader").is_some());
-        if heard.map_err(Stopped::InPart)?.get("leader").is_none() {
-            return Err(Stopped::InPart(format!(
+        if heard.map_err(BoardError::InPart)?.get("leader").is_none() {
+            return Err(BoardError::InPart(format!(
                 "the board has the keys {names}, but no longer hears a leader: give it the same \
                  key file as the nodes"
             )));
@@ -134,17 +134,17 @@ fn replace_keys(path: &Path) -> Result<String, Stopped> {
     Ok(format!("replaced: the board has the keys {names}"))
 }
 
-fn erase(path: &Path, is_forced: bool) -> Result<String, Stopped> {
+fn erase(path: &Path, is_forced: bool) -> Result<String, BoardError> {
     let mut port = Port::open(path)?;
     let status = port.status()?;
     if status.has_joined() && !is_forced {
         let id = status.get("id").unwrap_or_default();
-        return Err(Stopped::Refused(format!(
+        return Err(BoardError::Refused(format!(
             "the board is node {id} of a cluster, which would lose that vote: pass --force if the \
              node was removed or will be replaced"
         )));
     }
-    port.ask("erase").map_err(|why| Stopped::InPart(why.to_string()))?;
+    port.ask("erase").map_err(|why| BoardError::InPart(why.to_string()))?;
     Ok("erased".to_owned())
 }
 

@@ -13,9 +13,9 @@ pub struct Plan {
     pub id: NodeId,
     /// Whether the member list has this board already.
     pub is_listed: bool,
-    /// The witness that is still to be removed.
+    /// The witness to remove.
     pub replaces: Option<NodeId>,
-    /// The servers that the board is told.
+    /// The servers whose addresses the board stores.
     pub servers: Vec<(NodeId, SocketAddr)>,
 }
 
@@ -32,7 +32,7 @@ pub fn identity(board: &Status) -> Option<MemberId> {
     Some(MemberId { id, incarnation: Incarnation(board.get("incarnation")?.parse().ok()?) })
 }
 
-pub fn make(list: &MemberList, board: &Status, wish: Intent) -> Result<Plan, String> {
+pub fn make(list: &MemberList, board: &Status, intent: Intent) -> Result<Plan, String> {
     let own = identity(board);
     let listed = own.filter(|own| list.find(*own).is_some());
     let others: Vec<&Member> = list.members.iter().filter(|it| Some(it.member) != own).collect();
@@ -44,7 +44,7 @@ pub fn make(list: &MemberList, board: &Status, wish: Intent) -> Result<Plan, Str
                 .to_owned(),
         );
     }
-    let replaces = match wish.replaces.map(|old| (old, find(old))) {
+    let replaces = match intent.replaces.map(|old| (old, find(old))) {
         Some((old, Some(member))) if member.is_witness() => Some(old),
         Some((old, Some(_))) => return Err(format!("node {old} is a server, not a witness")),
         Some((old, None)) if listed.is_none() => return Err(format!("no member has the id {old}")),
@@ -54,20 +54,20 @@ pub fn make(list: &MemberList, board: &Status, wish: Intent) -> Result<Plan, Str
     let is_server = |member: &&&Member| !member.is_witness() && member.part != Part::Learner;
     let servers: Vec<&Member> = others.iter().filter(is_server).copied().collect();
     let id = if let Some(MemberId { id, .. }) = listed {
-        if wish.id.is_some_and(|wished| wished != id) {
+        if intent.id.is_some_and(|requested| requested != id) {
             return Err(format!("the board is node {id} of this cluster: leave out --id"));
         }
         id
     } else {
         let staying = others.iter().filter(|it| it.is_witness() && Some(it.member.id) != replaces);
         check_minority(&staying.map(|it| it.member.id).collect::<Vec<_>>(), servers.len())?;
-        if let Some(id) = wish.id.filter(|id| find(*id).is_some()) {
+        if let Some(id) = intent.id.filter(|id| find(*id).is_some()) {
             return Err(format!("node {id} is a member already: leave out --id to get a free one"));
         }
         let kept = own.map(|own| own.id).filter(|id| find(*id).is_none());
         let highest = others.iter().map(|other| other.member.id.0).max().unwrap_or(0);
         let next = highest.checked_add(1).map(NodeId);
-        wish.id.or(kept).or(next).ok_or("choose an id with --id")?
+        intent.id.or(kept).or(next).ok_or("choose an id with --id")?
     };
     let servers = servers.into_iter().take(MAX_SERVERS).map(address_of);
     Ok(Plan {

@@ -11,7 +11,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Mode, OFlags};
 use rustix::termios::{self, ControlModes, OptionalActions, QueueSelector};
 
-use super::Stopped;
+use super::BoardError;
 
 /// An open serial port with a board that has answered.
 pub struct Port {
@@ -21,8 +21,8 @@ pub struct Port {
     line: Vec<u8>,
 }
 
-/// Why a command has no result.
-pub enum Unanswered {
+/// Why a command failed.
+pub enum AskError {
     /// The board refused it.
     Refused(String),
     /// The port failed, or the board was silent.
@@ -44,7 +44,7 @@ impl Port {
             format!("{}: {error}{hint}", path.display())
         })?;
         let mut port = Self { file, path: path.to_owned(), line: Vec::new() };
-        match port.greet() {
+        match port.synchronize() {
             Ok(true) => Ok(port),
             Ok(false) => Err(format!(
                 "no board answers on {}: check that it runs the witness firmware, and that no \
@@ -56,18 +56,18 @@ impl Port {
     }
 
     /// Sends a command, and returns the answer. Errors never repeat the command's arguments.
-    pub fn ask(&mut self, command: &str) -> Result<Status, Unanswered> {
+    pub fn ask(&mut self, command: &str) -> Result<Status, AskError> {
         let word = command.split(' ').next().unwrap_or_default();
         // A line break would start another command.
         if command.contains(char::is_control) {
-            return Err(Unanswered::Refused(format!("`{word}` has a control character")));
+            return Err(AskError::Refused(format!("`{word}` has a control character")));
         }
         // These erase flash, which takes the Nucleo up to 4 s per page.
         let limit = if matches!(word, "save" | "erase") { ERASE_LIMIT } else { ANSWER_LIMIT };
         let answer = self.exchange(command, Instant::now() + limit).map_err(|error| {
-            Unanswered::Lost(format!("{}: no answer to `{word}`: {error}", self.path.display()))
+            AskError::Lost(format!("{}: no answer to `{word}`: {error}", self.path.display()))
         })?;
-        answer.map_err(|why| Unanswered::Refused(format!("the board refuses `{word}`: {why}")))
+        answer.map_err(|why| AskError::Refused(format!("the board refuses `{word}`: {why}")))
     }
 
     /// The board's state and saved settings.
@@ -76,16 +76,16 @@ impl Port {
     }
 
     /// Changes these settings together.
-    pub fn save(&mut self, commands: &[String]) -> Result<(), Stopped> {
+    pub fn save(&mut self, commands: &[String]) -> Result<(), BoardError> {
         // Someone may have left changes at a terminal.
         for command in ["discard"].into_iter().chain(commands.iter().map(String::as_str)) {
             self.ask(command).map_err(|why| why.to_string())?;
         }
         self.ask("save").map(drop).map_err(|why| match why {
-            Unanswered::Refused(why) => Stopped::Refused(why),
-            Unanswered::Lost(why) => {
-                Stopped::InPart(format!("{why}; the board has either its old or its new settings"))
-            }
+            AskError::Refused(why) => BoardError::Refused(why),
+            AskError::Lost(why) => BoardError::InPart(format!(
+                "{why}; the board has either its old or its new settings"
+            )),
         })
     }
 
@@ -105,19 +105,19 @@ impl Port {
         }
     }
 
-    /// Skips earlier output, by waiting for a fresh number. Returns whether that came back.
-    fn greet(&mut self) -> io::Result<bool> {
+    /// Skips earlier output by sending a nonce. Returns whether the board echoed it.
+    fn synchronize(&mut self) -> io::Result<bool> {
         let first = getrandom::u32().map_err(|error| io::Error::other(error.to_string()))?;
-        for attempt in 0..GREETINGS {
+        for attempt in 0..HELLO_ATTEMPTS {
             let number = first.wrapping_add(attempt);
             let deadline = Instant::now() + Duration::from_secs(1);
-            // Control-U drops what another program has left of a line.
-            let greeted = self.send(&format!("\x15hello {number}"), deadline).and_then(|()| {
+            // Control-U discards a partial line that another program has left.
+            let result = self.send(&format!("\x15hello {number}"), deadline).and_then(|()| {
                 while self.read_line(deadline)? != format!("# hello: {number}") {}
                 while self.read_line(deadline)? != "# ok" {}
                 Ok(())
             });
-            match greeted {
+            match result {
                 Err(error) if error.kind() == ErrorKind::TimedOut => {}
                 other => return other.map(|()| true),
             }
@@ -130,7 +130,7 @@ impl Port {
         let mut fields = Vec::new();
         loop {
             let line = self.read_line(deadline)?;
-            // Any other line is an echo of ours.
+            // Any other line echoes our input.
             let Some(line) = line.strip_prefix("# ") else { continue };
             match line.split_once(": ") {
                 None if line == "ok" => return Ok(Ok(Status(fields))),
@@ -228,7 +228,7 @@ impl fmt::Display for Status {
     }
 }
 
-impl fmt::Display for Unanswered {
+impl fmt::Display for AskError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Self::Refused(why) | Self::Lost(why)) = self;
         f.write_str(why)
@@ -236,7 +236,7 @@ impl fmt::Display for Unanswered {
 }
 
 /// One per second. A board that has just started may be erasing a page.
-const GREETINGS: u32 = 6;
+const HELLO_ATTEMPTS: u32 = 6;
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 const ERASE_LIMIT: Duration = Duration::from_secs(45);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -14,7 +14,7 @@ use rustix::termios::{self, LocalModes, OptionalActions};
 
 use super::plan::{self, Intent, Plan};
 use super::port::{Port, Status};
-use super::{Device, Stopped, keys_line};
+use super::{BoardError, Device, keys_line};
 use crate::operate::member::adding::{self, Newcomer, Unfinished, say};
 use crate::settings::config_file::options::NodeOption;
 use crate::settings::servers::{ServersArguments, look_up_given};
@@ -68,7 +68,7 @@ pub struct SetupArguments {
     timeout: Duration,
 }
 
-pub fn run(arguments: &SetupArguments) -> Result<String, Stopped> {
+pub fn run(arguments: &SetupArguments) -> Result<String, BoardError> {
     // This comes first, because it loads the key of the configuration file.
     let servers = arguments.look_up().map_err(|error| error.to_string())?;
     let (keys, mut commands) = (keys_line()?, arguments.commands()?);
@@ -78,16 +78,16 @@ pub fn run(arguments: &SetupArguments) -> Result<String, Stopped> {
     check(&board, arguments, keys.is_some())?;
     commands.push(keys.unwrap_or_else(|| "keys plain".to_owned()));
 
-    let wish = Intent {
+    let intent = Intent {
         id: arguments.id.map(|id| NodeId(id.get())),
         replaces: arguments.replace.map(NodeId),
     };
-    let (plan, session) = if let Some(id) = wish.id.filter(|_| !arguments.peer.is_empty()) {
+    let (plan, session) = if let Some(id) = intent.id.filter(|_| !arguments.peer.is_empty()) {
         let servers = servers.iter().filter_map(|it| Some((it.id?, it.address))).collect();
         commands.push("join no".to_owned());
         (Plan { id, is_listed: false, replaces: None, servers }, None)
     } else {
-        let (plan, session) = survey(&servers, &board, wish)?;
+        let (plan, session) = survey(&servers, &board, intent)?;
         commands.extend((!plan.is_listed).then(|| "join yes".to_owned()));
         (plan, Some(session))
     };
@@ -100,7 +100,7 @@ pub fn run(arguments: &SetupArguments) -> Result<String, Stopped> {
     say(&format!("saved: the board is node {}", plan.id));
 
     finish(&mut port, &plan, session, limit).map_err(|why| {
-        Stopped::InPart(format!(
+        BoardError::InPart(format!(
             "the settings are saved, but {why}; run the command again to continue"
         ))
     })
@@ -113,12 +113,12 @@ impl SetupArguments {
             return self.servers.look_up();
         }
         let peers = self.peer.iter().map(|text| {
-            let wrong = || io::Error::other(format!("--peer {text}: write ID=HOST:PORT"));
-            let (id, name) = text.split_once('=').ok_or_else(wrong)?;
-            let id = NodeId(id.parse().map_err(|_| wrong())?);
+            let invalid = || io::Error::other(format!("--peer {text}: write ID=HOST:PORT"));
+            let (id, name) = text.split_once('=').ok_or_else(invalid)?;
+            let id = NodeId(id.parse().map_err(|_| invalid())?);
             match look_up_given(name, |name| look_up_servers("--peer", name))?[..] {
                 [server] => Ok(Server { id: Some(id), ..server }),
-                _ => Err(wrong()),
+                _ => Err(invalid()),
             }
         });
         peers.collect()
@@ -141,12 +141,12 @@ impl SetupArguments {
         let heartbeat = or_configured(self.heartbeat, "heartbeat", duration::parse)?;
         let election = or_configured(self.election, "election", str::parse)?;
         // A configuration file without these options means the default timing.
-        let is_known = config_file::adopted().is_some();
-        if is_known || profile.is_some() || heartbeat.is_some() || election.is_some() {
+        let has_config_file = config_file::adopted().is_some();
+        if has_config_file || profile.is_some() || heartbeat.is_some() || election.is_some() {
             let profile = profile.unwrap_or_default();
             let timing = TimingArguments { profile, heartbeat, election }.timing()?;
-            let spans = [timing.heartbeat, timing.election_min, timing.election_max];
-            let [heartbeat, min, max] = spans.map(|span| milliseconds(span.0));
+            let timeouts = [timing.heartbeat, timing.election_min, timing.election_max];
+            let [heartbeat, min, max] = timeouts.map(|timeout| milliseconds(timeout.0));
             commands.push(format!("timing {heartbeat} {min} {max}"));
         }
         Ok(commands)
@@ -184,7 +184,7 @@ fn or_configured<T>(
 fn survey(
     servers: &[Server<SocketAddr>],
     board: &Status,
-    wish: Intent,
+    intent: Intent,
 ) -> Result<(Plan, Session), String> {
     let mut session = key::session(servers).map_err(|error| error.to_string())?;
     session.limit(REQUEST_LIMIT);
@@ -193,7 +193,7 @@ fn survey(
     if list.members.is_empty() {
         return Err(hint("the servers have not formed a cluster yet"));
     }
-    let plan = plan::make(&list, board, wish)?;
+    let plan = plan::make(&list, board, intent)?;
     Ok((plan, session))
 }
 
@@ -237,14 +237,14 @@ fn finish(
 fn erase_note(board: &Status) -> Option<String> {
     let erase: u64 = board.get("erase-ms")?.parse().ok()?;
     let election: u64 = board.get("timing")?.split(' ').nth(1)?.parse().ok()?;
-    let (writes, enough) = (board.get("page-writes")?, erase + erase / 4);
+    let (writes, safe_election) = (board.get("page-writes")?, erase + erase / 4);
     (erase >= election).then(|| {
         format!(
             "this board takes up to {erase}ms to erase a page, and the election timeout is \
              {election}ms. It erases ahead, so failovers work. But while a server is down, commands \
              pause for an erase and an election after every {writes} writes. --write-pause makes \
-             that rarer, and --election {enough}ms..{}ms here and on the servers avoids the election",
-            2 * enough
+             that rarer, and --election {safe_election}ms..{}ms here and on the servers avoids the election",
+            2 * safe_election
         )
     })
 }
@@ -255,9 +255,9 @@ fn await_network(port: &mut Port, limit: Duration) -> Result<(Status, SocketAddr
         board.get("incarnation").filter(|_| board.get("link") == Some("up"))?;
         Some(SocketAddr::new(board.get("ip")?.parse().ok()?, board.get("port")?.parse().ok()?))
     };
-    let mut obstacle = String::new();
+    let mut last_problem = String::new();
     let board = port.wait(limit, |board| {
-        let now = match (board.get("fault"), board.get("link").unwrap_or_default()) {
+        let current = match (board.get("fault"), board.get("link").unwrap_or_default()) {
             _ if address_of(board).is_some() => return true,
             (Some(fault), _) => fault,
             (None, "up") if board.get("ip").is_some() => "it is restarting",
@@ -266,13 +266,14 @@ fn await_network(port: &mut Port, limit: Duration) -> Result<(Status, SocketAddr
             (None, "down") => "its Ethernet link is down",
             (None, problem) => problem,
         };
-        if obstacle != now {
-            complain(format_args!("waiting for the board: {now}"));
-            now.clone_into(&mut obstacle);
+        if last_problem != current {
+            complain(format_args!("waiting for the board: {current}"));
+            current.clone_into(&mut last_problem);
         }
         false
     })?;
-    let address = address_of(&board).ok_or_else(|| format!("the board is offline: {obstacle}"))?;
+    let address =
+        address_of(&board).ok_or_else(|| format!("the board is offline: {last_problem}"))?;
     Ok((board, address))
 }
 
@@ -283,14 +284,14 @@ fn read_password(network: &str) -> Result<String, String> {
         if !input.is_terminal() {
             return first_line(input.lock());
         }
-        let usual = termios::tcgetattr(&input)?;
-        let mut hidden = usual.clone();
+        let original = termios::tcgetattr(&input)?;
+        let mut hidden = original.clone();
         hidden.local_modes -= LocalModes::ECHO;
         hidden.local_modes |= LocalModes::ECHONL;
         termios::tcsetattr(&input, OptionalActions::Now, &hidden)?;
         let line = write!(io::stderr(), "Password of {network:?} (empty if it is open): ")
             .and_then(|()| first_line(input.lock()));
-        termios::tcsetattr(&input, OptionalActions::Now, &usual)?;
+        termios::tcsetattr(&input, OptionalActions::Now, &original)?;
         line
     };
     let line = read().map_err(|error| format!("cannot read the Wi-Fi password: {error}"))?;
