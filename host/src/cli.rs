@@ -488,7 +488,7 @@ impl Cli {
                 return Err(clap::Error::raw(ErrorKind::UnknownArgument, HELP_AFTER_KEY));
             }
             let mut parser = AfterKey::command();
-            // In the place of the value, only an option's full name counts.
+            // In the value's position, only an option's full name counts as an option.
             if set.unparsed.get(1).is_some_and(|word| word.starts_with("--server")) {
                 parser = parser.mut_arg("servers", |it| it.alias(None));
             }
@@ -526,7 +526,7 @@ struct AfterKey {
 fn exit(error: &clap::Error, status: i32) -> ! {
     let mut typed = os::env::args_os().map(|word| word.to_string_lossy().into_owned());
     if error.use_stderr() && typed.any(|word| word.contains(char::is_control)) {
-        // clap echoes arguments as they are, in among its own colours.
+        // clap echoes arguments unescaped, mixed with its own colour codes.
         complain(error.render().to_string().trim_end());
     } else {
         // There is nowhere to report a failure to print.
@@ -644,12 +644,12 @@ mod tests {
             .iter()
             .filter_map(|end| arguments.find(end))
             .min();
-        // A line of a Cargo.toml is none.
+        // Skip dependency lines of a Cargo.toml.
         let is_command = is_command && !arguments.starts_with('=');
         is_command.then(|| &arguments[..end.unwrap_or(arguments.len())])
     }
 
-    /// The tests of processes run them; here a mistake is found in a moment, and named.
+    /// The process tests run these commands too, but this finds a mistake quickly and names it.
     #[test]
     #[cfg_attr(not(linux), ignore = "the pages use `service`, which needs Linux")]
     fn every_command_of_the_pages_is_understood() {
@@ -671,7 +671,7 @@ mod tests {
                 // A placeholder, or a variable of the shell or of systemd, stands for a number.
                 let word =
                     |word: &str| if word.starts_with(['$', '%', '<']) { "7" } else { word }.into();
-                // What stands in quotes is one word.
+                // Quoted text is one word.
                 let parts = arguments.split('\'').enumerate().map(|(place, part)| {
                     if place % 2 == 1 { part.replace(' ', "_") } else { part.to_owned() }
                 });

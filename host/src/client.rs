@@ -71,10 +71,10 @@ impl Request {
     fn token(&self, client: &mut Client) -> Option<String> {
         match self {
             Self::Command(_) | Self::Retry(_) => client.session().token(),
-            // It would retry only one step.
+            // A token would retry only one step.
             Self::DeleteInSteps { .. } => None,
-            // The usual token contains the command.
-            Self::Change(change) if !change.is_typed => {
+            // The usual token contains the command, whose values may be secret.
+            Self::Change(change) if !change.is_from_arguments => {
                 client.token().and_then(|_| client.session().token_instead(&direct::substitute()))
             }
             _ => client.token().or_else(|| client.session().token()),
@@ -127,8 +127,8 @@ fn print_outcome(
         };
         if outcome.is_done() { give_done(&answer) } else { give(&answer) }
     };
-    let is_for_scripts = arguments.raw || arguments.json;
-    if is_for_scripts && outcome.is_missing() && status == ExitCode::SUCCESS {
+    let is_machine_readable = arguments.raw || arguments.json;
+    if is_machine_readable && outcome.is_missing() && status == ExitCode::SUCCESS {
         return ExitCode::from(NOT_SET);
     }
     status

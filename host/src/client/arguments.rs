@@ -8,7 +8,7 @@ use coracle_machines::store::{LeaseId, Life};
 use coracle_server::internal::duration;
 use coracle_store::{Precondition, Version};
 
-use super::operands::span;
+use super::operands::expires_after;
 use crate::settings::servers::ServersArguments;
 
 /// Arguments of `coracle client`.
@@ -244,7 +244,7 @@ impl SetArguments {
     /// The key's lifetime.
     pub fn life(&self) -> Life {
         let lease = self.lease.map(|id| Life::Lease(LeaseId(id)));
-        self.ttl.map(span).or(lease).unwrap_or_default()
+        self.ttl.map(expires_after).or(lease).unwrap_or_default()
     }
 }
 

@@ -25,11 +25,11 @@ pub enum ClientError {
         /// The oldest version that still is.
         from: u64,
     },
-    /// A watch cannot deliver a change that was asked for, and says why.
+    /// A watch cannot deliver a requested change, for this reason.
     Gone(String),
     /// This lease has ended, or cannot be counted on.
     LeaseLost(u64),
-    /// A deletion in steps has stopped part of the way.
+    /// A deletion in steps has stopped partway.
     Unfinished {
         /// The number of keys that are known to be deleted.
         deleted: usize,
@@ -66,7 +66,7 @@ impl fmt::Display for ClientError {
         match self {
             Self::Failure(failure) => failure.fmt(f),
             Self::Unmet(unmet) => {
-                write!(f, "condition not met: {}; nothing happened", instead(unmet))
+                write!(f, "condition not met: {}; nothing happened", describe_key_state(unmet))
             }
             Self::Forgotten { from: 0 } => {
                 f.write_str("forgotten: no node remembers these changes")
@@ -97,7 +97,7 @@ impl fmt::Display for ClientError {
 }
 
 /// Describes the key's state when a condition failed, without its value, which may be secret.
-fn instead(Unmet { line, key, version, .. }: &Unmet) -> String {
+fn describe_key_state(Unmet { line, key, version, .. }: &Unmet) -> String {
     let line = line.map(|line| format!("line {line}: ")).unwrap_or_default();
     // A retry token with a substitute does not have the keys.
     let key = if key.is_empty() { "a key".to_owned() } else { printable(key) };
@@ -129,9 +129,9 @@ impl From<StoreError> for ClientError {
 /// Prints the nodes' warnings after a timeout: all of them if a node was busy, and otherwise those
 /// about disks.
 pub fn explain(session: &Session, timeout: Option<Duration>) {
-    let patience = timeout.map_or(DIAGNOSIS_LIMIT, |timeout| DIAGNOSIS_LIMIT.min(timeout / 4));
+    let limit = timeout.map_or(DIAGNOSIS_LIMIT, |timeout| DIAGNOSIS_LIMIT.min(timeout / 4));
     let addresses = session.servers().iter().map(|server| server.address);
-    for (_, status) in session.statuses_at(addresses, patience) {
+    for (_, status) in session.statuses_at(addresses, limit) {
         for warning in Report::new(status, Vec::new()).warnings() {
             if session.was_busy() || warning.diagnosis().concerns_disk() {
                 complain(format_args!("node {}: {warning}", status.member.id));

@@ -3,14 +3,14 @@
 cfg_select! {
     linux => {
         mod guarded;
-        use guarded::accompany;
+        use guarded::run_under_lease;
     }
     unix => {
         mod plain;
-        use plain::accompany;
+        use plain::run_under_lease;
     }
     _ => {
-        fn accompany(_: &str, _: &[String], _: coracle_store::LeaseGuard) -> Result<ExitCode, ClientError> {
+        fn run_under_lease(_: &str, _: &[String], _: coracle_store::LeaseGuard) -> Result<ExitCode, ClientError> {
             unreachable!("refused before the lease is kept")
         }
     }
@@ -61,13 +61,13 @@ pub fn run(
                 return Err(ClientError::LeaseLost(*id));
             };
             // The lease ends with the command: nobody has to wait for it to expire.
-            accompany(program, arguments, lease)
+            run_under_lease(program, arguments, lease)
         }
     }
 }
 
 /// The command gets one part in this many of the lease to stop.
 #[cfg(unix)]
-const MARGIN: u32 = 10;
+const MARGIN_DIVISOR: u32 = 10;
 #[cfg(unix)]
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -24,13 +24,13 @@ pub fn run(
     is_json: bool,
     client: &mut Client,
 ) -> Result<ExitCode, ClientError> {
-    let ListArguments { prefix, keys: is_brief, limit, after } = arguments;
+    let ListArguments { prefix, keys: keys_only, limit, after } = arguments;
     let (items, has_more) = if limit.is_none() && after.is_none() {
         let (meter, keys) = Meter::for_list(client);
         let count = |found| meter.count_keys(found, prefix.is_empty().then_some(keys));
         // Only JSON output with values needs the long ones in full.
         let listing = meter.during("listing", || {
-            if *is_brief || !is_json {
+            if *keys_only || !is_json {
                 client.outline(prefix, count)
             } else {
                 client.list(prefix, count)
@@ -39,21 +39,22 @@ pub fn run(
         (listing?.items, false)
     } else {
         let bar = progress::show(client);
-        let most = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
+        let max_keys =
+            limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
         let after = after.as_ref().map(String::as_bytes);
-        let page = if is_json && !is_brief {
+        let page = if is_json && !keys_only {
             client.need_versions()?;
-            let span = Span { prefix: prefix.as_bytes(), after, most };
+            let span = Span { prefix: prefix.as_bytes(), after, most: max_keys };
             let entries = Reader::Session(client).list(span, true)?.entries;
             (entries.map(|entry| entry.to_item()).collect(), false)
         } else {
-            client.page(prefix, after, most).map(|page| (page.items, !page.is_last))?
+            client.page(prefix, after, max_keys).map(|page| (page.items, !page.is_last))?
         };
         bar.finish_and_clear();
         page
     };
     let mut output = io::BufWriter::new(os::stdout().lock());
-    let mut lines = items.iter().map(|item| line(item, *is_brief, is_json, client.epoch()));
+    let mut lines = items.iter().map(|item| line(item, *keys_only, is_json, client.epoch()));
     let written = lines.try_for_each(|line| writeln!(output, "{}", inert(&line)));
     if let Err(why) = delivered(written.and_then(|()| output.flush())) {
         return Ok(failed(why));
@@ -64,11 +65,11 @@ pub fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-fn line(item: &Item, is_brief: bool, is_json: bool, epoch: Option<Epoch>) -> String {
+fn line(item: &Item, keys_only: bool, is_json: bool, epoch: Option<Epoch>) -> String {
     if is_json {
-        return json::tagged(json::item(item, !is_brief), epoch).to_string();
+        return json::tagged(json::item(item, !keys_only), epoch).to_string();
     }
-    if is_brief { printable(&item.key) } else { item_line(item) }
+    if keys_only { printable(&item.key) } else { item_line(item) }
 }
 
 /// Formats a key with its value, or with the length of a long value.

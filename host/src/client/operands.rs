@@ -35,6 +35,6 @@ pub fn check_value(value: &[u8]) -> Result<(), LineError> {
 }
 
 /// Converts a duration into a key's lifetime.
-pub fn span(life: Duration) -> Life {
+pub fn expires_after(life: Duration) -> Life {
     Life::Span(u64::try_from(life.as_millis()).unwrap_or(u64::MAX))
 }

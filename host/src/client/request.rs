@@ -43,7 +43,7 @@ pub enum Request {
     Lease(LeaseRequest),
 }
 
-/// Why there is no request.
+/// The reason that the arguments are invalid.
 type Invalid = Box<dyn std::error::Error>;
 
 impl Request {
@@ -105,8 +105,11 @@ impl Request {
         let operation = Mutation::Set { key: key.clone().into_bytes(), value, life: set.life() };
         let condition =
             set.if_absent.then_some(Precondition::Absent).or(set.condition.precondition());
-        let change = Transaction::one(condition.map(|is| (key.into_bytes(), is)), operation);
-        Ok(Self::Change(Transaction { is_typed: !has_source, ..change }))
+        let change = Transaction::one(
+            condition.map(|precondition| (key.into_bytes(), precondition)),
+            operation,
+        );
+        Ok(Self::Change(Transaction { is_from_arguments: !has_source, ..change }))
     }
 
     fn delete(delete: DeleteArguments) -> Result<Self, Invalid> {
@@ -119,7 +122,7 @@ impl Request {
             return Ok(Self::DeleteInSteps { prefix: key });
         }
         let key = key.into_bytes();
-        let condition = condition.precondition().map(|is| (key.clone(), is));
+        let condition = condition.precondition().map(|precondition| (key.clone(), precondition));
         let operation = if is_prefix {
             Mutation::DeletePrefix { prefix: key }
         } else {
@@ -129,8 +132,8 @@ impl Request {
     }
 }
 
-/// The command in words that clap has taken for no subcommand: a sum, a command after `--`, or a
-/// whole line in quotes, as the cluster's prompt would take it.
+/// Parses words that clap did not match to a subcommand: a sum, a command after `--`, or a whole
+/// quoted line in the syntax of the cluster's prompt.
 fn verb_of(words: &[String]) -> Result<Verb, Invalid> {
     let mut words = match words {
         [line] if line.trim().contains(char::is_whitespace) => split_line(line)?,
@@ -166,7 +169,7 @@ fn unknown(word: &str) -> Invalid {
     format!("{}; use {FORMS}", LineError::Unknown(word.to_owned())).into()
 }
 
-/// These options may stand before or after the command, and clap finds no conflict across it.
+/// These options may go before or after the command, and clap misses conflicts across it.
 fn check_output(arguments: &ClientArguments, verb: Option<&Verb>) -> Result<(), &'static str> {
     let ClientArguments { json, raw, .. } = *arguments;
     match verb {
@@ -189,8 +192,8 @@ fn read_value(file: Option<&Path>) -> Result<Vec<u8>, String> {
     };
     let mut value = Vec::new();
     // One extra byte reveals an oversized value without draining an endless source.
-    let most = MAX_VALUE_BYTES as u64 + 1;
-    let read = source.and_then(|source| source.take(most).read_to_end(&mut value));
+    let limit = MAX_VALUE_BYTES as u64 + 1;
+    let read = source.and_then(|source| source.take(limit).read_to_end(&mut value));
     read.map_err(|error| format!("{name}: {error}"))?;
     check_value(&value).map_err(|error| format!("{name}: {error}"))?;
     Ok(value)

@@ -6,7 +6,7 @@ use coracle_machines::store::{LeaseId, Life};
 use coracle_server::internal::duration;
 use coracle_store::{Change, Mutation, Precondition, Version};
 
-use super::operands::{check_value, checked_key, checked_prefix, span};
+use super::operands::{check_value, checked_key, checked_prefix, expires_after};
 use crate::system::lines::{Line, Lines, MAX_LINE_BYTES};
 use crate::text::commands::{
     LineError, before_comment, only_word, set_option, split_pair, split_set, split_verb, split_word,
@@ -18,7 +18,7 @@ pub struct Transaction {
     pub change: Change,
     pub lines: Vec<usize>,
     /// Whether its values are on the command line. Others may be secret, and are never printed.
-    pub is_typed: bool,
+    pub is_from_arguments: bool,
 }
 
 impl Transaction {
@@ -30,7 +30,8 @@ impl Transaction {
     pub fn read(input: impl BufRead) -> Result<Self, String> {
         let failed = |error| format!("standard input: {error}");
         let mut input = Lines::new(input);
-        let mut read = Self { change: Change::default(), lines: Vec::new(), is_typed: false };
+        let mut transaction =
+            Self { change: Change::default(), lines: Vec::new(), is_from_arguments: false };
         let mut bytes = 0;
         for number in 1.. {
             let line = match input.read_bounded().map_err(failed)? {
@@ -48,18 +49,18 @@ impl Transaction {
             if bytes > MAX_INPUT_BYTES {
                 return Err(format!("line {number}: the transaction is too long; split it"));
             }
-            read.take(&line, number).map_err(|why| format!("line {number}: {why}"))?;
+            transaction.parse_line(&line, number).map_err(|why| format!("line {number}: {why}"))?;
         }
-        if read.change.operations.is_empty() && read.lines.is_empty() {
+        if transaction.change.operations.is_empty() && transaction.lines.is_empty() {
             return Err(
                 "standard input has no lines: write one operation per line, such as set KEY VALUE"
                     .to_owned(),
             );
         }
-        Ok(read)
+        Ok(transaction)
     }
 
-    fn take(&mut self, line: &str, number: usize) -> Result<(), String> {
+    fn parse_line(&mut self, line: &str, number: usize) -> Result<(), String> {
         let (verb, rest) = split_verb(before_comment(line, |word| word.starts_with('#')));
         if verb.is_empty() {
             return Ok(());
@@ -78,10 +79,10 @@ impl Transaction {
 }
 
 fn condition(verb: &str, rest: &str) -> Result<Option<(Vec<u8>, Precondition)>, LineError> {
-    let alone = |form| checked_key(&only_word(rest, form)?, form);
-    let (key, is) = match verb {
-        "if-absent" => (alone("if-absent KEY")?, Precondition::Absent),
-        "if-present" => (alone("if-present KEY")?, Precondition::Present),
+    let only_key = |form| checked_key(&only_word(rest, form)?, form);
+    let (key, precondition) = match verb {
+        "if-absent" => (only_key("if-absent KEY")?, Precondition::Absent),
+        "if-present" => (only_key("if-present KEY")?, Precondition::Present),
         "if-version" => {
             let form = "if-version KEY VERSION";
             let (key, version) = split_word(rest).map_err(LineError::OpenQuote)?;
@@ -96,31 +97,31 @@ fn condition(verb: &str, rest: &str) -> Result<Option<(Vec<u8>, Precondition)>, 
         }
         _ => return Ok(None),
     };
-    Ok(Some((key.into_bytes(), is)))
+    Ok(Some((key.into_bytes(), precondition)))
 }
 
 fn operation(verb: &str, rest: &str) -> Result<Mutation, String> {
-    let said = |error: LineError| error.to_string();
+    let to_message = |error: LineError| error.to_string();
     match verb {
         "set" | "put" => {
             let (life, rest) = life(rest)?;
-            let (key, value) = split_set(rest).map_err(said)?;
-            check_value(value.as_bytes()).map_err(said)?;
-            let key = checked_key(&key, "set KEY VALUE").map_err(said)?.into_bytes();
+            let (key, value) = split_set(rest).map_err(to_message)?;
+            check_value(value.as_bytes()).map_err(to_message)?;
+            let key = checked_key(&key, "set KEY VALUE").map_err(to_message)?.into_bytes();
             Ok(Mutation::Set { key, value: value.into_bytes(), life })
         }
         "del" => {
-            let key = only_word(rest, "del KEY").map_err(said)?;
-            let key = checked_key(&key, "del KEY").map_err(said)?.into_bytes();
+            let key = only_word(rest, "del KEY").map_err(to_message)?;
+            let key = checked_key(&key, "del KEY").map_err(to_message)?.into_bytes();
             Ok(Mutation::Delete { key })
         }
         "del-prefix" => {
             // Only a pair of quotes means the empty prefix, which deletes every key.
             let prefix = match rest.trim() {
                 "''" | "\"\"" => String::new(),
-                _ => only_word(rest, "del-prefix PREFIX").map_err(said)?,
+                _ => only_word(rest, "del-prefix PREFIX").map_err(to_message)?,
             };
-            let prefix = checked_prefix(&prefix).map_err(said)?;
+            let prefix = checked_prefix(&prefix).map_err(to_message)?;
             Ok(Mutation::DeletePrefix { prefix: prefix.into_bytes() })
         }
         // The line is not quoted, since it may be the rest of a secret.
@@ -145,7 +146,7 @@ fn life(mut rest: &str) -> Result<(Life, &str), String> {
         let value;
         (value, rest) = word.split_once('=').map_or_else(|| split_verb(after), |it| (it.1, after));
         life = match (option, life) {
-            ("--ttl", Life::Forever) => span(duration::parse_seconds(value)?),
+            ("--ttl", Life::Forever) => expires_after(duration::parse_seconds(value)?),
             ("--lease", Life::Forever) => {
                 let id =
                     value.parse().map_err(|_| format!("{value:?} is not the id of a lease"))?;

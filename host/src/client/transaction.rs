@@ -14,7 +14,7 @@ impl Transaction {
     pub fn one(condition: Option<(Vec<u8>, Precondition)>, operation: Mutation) -> Self {
         let conditions = condition.into_iter().collect();
         let change = Change { conditions, operations: vec![operation] };
-        Self { change, lines: Vec::new(), is_typed: true }
+        Self { change, lines: Vec::new(), is_from_arguments: true }
     }
 
     /// Commits the transaction.
@@ -37,7 +37,7 @@ impl Transaction {
             many if many.len() > MAX_OPERATIONS => format!("{} operations", many.len()),
             few => few
                 .iter()
-                .map(|it| describe_operation(it, self.is_typed))
+                .map(|it| describe_operation(it, self.is_from_arguments))
                 .collect::<Vec<_>>()
                 .join("; "),
         };
@@ -46,9 +46,9 @@ impl Transaction {
 }
 
 /// Formats an operation, with only the length of a value that is long or was not typed.
-fn describe_operation(operation: &Mutation, is_typed: bool) -> String {
+fn describe_operation(operation: &Mutation, is_from_arguments: bool) -> String {
     match operation {
-        Mutation::Set { key, value, .. } if !is_typed || value.len() > MAX_PIECE_BYTES => {
+        Mutation::Set { key, value, .. } if !is_from_arguments || value.len() > MAX_PIECE_BYTES => {
             let unit = if value.len() == 1 { "byte" } else { "bytes" };
             format!("set {} ({} {unit})", printable(key), value.len())
         }

@@ -27,7 +27,7 @@ pub fn run(
     if cfg!(windows) && watch.exec.is_some() {
         return Err(ClientError::Message("error: --exec needs Unix; nothing happened".to_owned()));
     }
-    end_with_output()?;
+    exit_when_stdout_closes()?;
     let changes = match watch.from {
         Some(from) => client.watch_from(key, !watch.exact, from),
         None => client.watch(key, !watch.exact, None),
@@ -79,7 +79,7 @@ pub fn run(
 }
 
 /// Exits when the reader of standard output goes away, even if no change arrives.
-fn end_with_output() -> Result<(), ClientError> {
+fn exit_when_stdout_closes() -> Result<(), ClientError> {
     let failed = |error| {
         ClientError::Message(format!("error: cannot start a thread to monitor the output: {error}"))
     };
@@ -130,7 +130,7 @@ fn execute(command: &str, event: &Event, value: Option<&[u8]>, epoch: Epoch) -> 
     shell.env("CORACLE_WATCH_TAG", Version { number: *version, epoch: Some(epoch) }.to_string());
     for (name, bytes) in [("CORACLE_WATCH_KEY", Some(&key[..])), ("CORACLE_WATCH_VALUE", value)] {
         // A value that does not fit the environment is only on standard input.
-        match bytes.filter(|bytes| bytes.len() <= MAX_VARIABLE).and_then(platform::variable) {
+        match bytes.filter(|bytes| bytes.len() <= MAX_VARIABLE_BYTES).and_then(platform::variable) {
             Some(value) => shell.env(name, value),
             None => shell.env_remove(name),
         };
@@ -138,7 +138,7 @@ fn execute(command: &str, event: &Event, value: Option<&[u8]>, epoch: Epoch) -> 
     let mut child = shell.spawn()?;
     if let Some(mut input) = child.stdin.take() {
         // The command may ignore its input.
-        let _read = input.write_all(value.unwrap_or_default());
+        let _written = input.write_all(value.unwrap_or_default());
     }
     let status = child.wait()?;
     if !status.success() {
@@ -148,7 +148,7 @@ fn execute(command: &str, event: &Event, value: Option<&[u8]>, epoch: Epoch) -> 
 }
 
 /// Linux limits a variable to 128 KiB.
-const MAX_VARIABLE: usize = 64 << 10;
+const MAX_VARIABLE_BYTES: usize = 64 << 10;
 
 #[cfg(test)]
 mod tests {

@@ -40,7 +40,7 @@ pub fn run(bytes: &[u8]) {
 
 fn read(bytes: &[u8]) -> Result<Change, String> {
     let transaction = Transaction::read(bytes)?;
-    assert!(!transaction.is_typed, "its values would be printed");
+    assert!(!transaction.is_from_arguments, "its values would be printed");
     Ok(transaction.change)
 }
 

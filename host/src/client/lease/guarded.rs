@@ -11,7 +11,7 @@ use coracle_store::LeaseGuard;
 use coracle_store::lock::now;
 use signal_hook::consts::SIGTERM;
 
-use super::{ClientError, LOOK_INTERVAL, MARGIN};
+use super::{ClientError, MARGIN_DIVISOR, POLL_INTERVAL};
 use crate::hold::delegation;
 use crate::hold::guard::{Deadline, Guarded, Task, TaskEvent};
 use crate::hold::program;
@@ -21,13 +21,13 @@ use crate::text::logging;
 /// Runs a command while the lease is held, and ends the lease once its processes are gone.
 ///
 /// It gets no PID namespace, which would change its process ids and break `sudo`.
-pub fn accompany(
+pub fn run_under_lease(
     program: &str,
     arguments: &[String],
     lease: LeaseGuard,
 ) -> Result<ExitCode, ClientError> {
     let failed = |error: io::Error| ClientError::Message(format!("error: {program}: {error}"));
-    let say = |what: &str| logging::say_within(format!("{program}: {what}\n"), LOOK_INTERVAL);
+    let say = |what: &str| logging::say_within(format!("{program}: {what}\n"), POLL_INTERVAL);
     let words = iter::once(program).chain(arguments.iter().map(String::as_str));
     let task = Task { command: words.map(OsString::from).collect(), ..Task::default() };
     if let Some(tool) = delegation::in_command(&task.command) {
@@ -39,16 +39,16 @@ pub fn accompany(
     program::check(program.as_ref()).map_err(failed)?;
     let running = Arc::new(OnceLock::new());
     let killer = Arc::clone(&running);
-    // The first signal is passed on below; the second one ends both at once.
+    // The first signal is forwarded below; a second one kills the command and exits.
     signals::install(|| (), move || killer.get().into_iter().for_each(Guarded::kill))
         .map_err(failed)?;
-    let margin = lease.left() / MARGIN;
+    let margin = lease.left() / MARGIN_DIVISOR;
     let mut last = deadline(&lease, margin);
     let (guarded, reports) = Guarded::start(&task, last, &[], None).map_err(failed)?;
     let guarded = running.get_or_init(|| guarded);
-    let (mut is_asked, mut is_lost) = (false, false);
+    let (mut is_signal_forwarded, mut is_lost) = (false, false);
     let status = loop {
-        match reports.recv_timeout(LOOK_INTERVAL) {
+        match reports.recv_timeout(POLL_INTERVAL) {
             Ok(TaskEvent::Ended(status)) => break status,
             Err(RecvTimeoutError::Disconnected) => break None,
             Ok(TaskEvent::Late | TaskEvent::Killed) => is_lost = true,
@@ -59,14 +59,14 @@ pub fn accompany(
             | Err(RecvTimeoutError::Timeout) => {}
         }
         let next = deadline(&lease, margin);
-        if next.kill > last.kill + LOOK_INTERVAL && lease.is_held() {
+        if next.kill > last.kill + POLL_INTERVAL && lease.is_held() {
             last = next;
             guarded.renew(next);
         } else if !lease.is_held() && !mem::replace(&mut is_lost, true) {
             // It was revoked.
             guarded.renew(Deadline { stop: now(), kill: last.kill.min(now() + margin) });
         }
-        if signals::is_shutdown_requested() && !mem::replace(&mut is_asked, true) {
+        if signals::is_shutdown_requested() && !mem::replace(&mut is_signal_forwarded, true) {
             guarded.forward(SIGTERM);
         }
     };
@@ -76,7 +76,7 @@ pub fn accompany(
         Some(_) => Err(ClientError::LeaseLost(id)),
         None => {
             say("the guard was killed, and the end of the command cannot be confirmed");
-            // It expires instead, so that nobody else begins at once.
+            // Let the lease expire instead, so that no other holder starts at once.
             mem::forget(lease);
             Err(ClientError::LeaseLost(id))
         }
@@ -85,7 +85,7 @@ pub fn accompany(
 
 /// Until when the command may run without another renewal. The kill needs some of the margin.
 fn deadline(lease: &LeaseGuard, margin: Duration) -> Deadline {
-    // The clock is read first, so a delay makes the end earlier.
+    // Read the clock first, so that a delay moves the deadline earlier, not later.
     let end = now() + lease.left();
     Deadline { stop: end.saturating_sub(margin), kill: end.saturating_sub(margin / 4) }
 }
