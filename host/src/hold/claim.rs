@@ -47,7 +47,7 @@ impl Claim {
         let written = File::create(&new).and_then(|mut file| {
             // Other users may read it, whatever the umask.
             file.set_permissions(Permissions::from_mode(0o644))?;
-            file.write_all(self.text(&machine()?).as_bytes())
+            file.write_all(self.text(&boot_identity()?).as_bytes())
         });
         let renamed = written.and_then(|()| fs::rename(&new, directory.join(file)));
         if renamed.is_err() {
@@ -63,12 +63,12 @@ impl Claim {
     /// When it is still there.
     pub fn remove(&self, directory: &Path) -> io::Result<()> {
         let path = directory.join(file_name(&self.name));
-        let is_own = match read(&path) {
+        let is_ours = match read(&path) {
             Ok(text) => Self::parse(&text).is_none_or(|(claim, _)| claim.token == self.token),
             Err(error) if error.kind() == ErrorKind::NotFound => false,
             Err(error) => return Err(error),
         };
-        if is_own { fs::remove_file(path) } else { Ok(()) }
+        if is_ours { fs::remove_file(path) } else { Ok(()) }
     }
 
     /// Finds a currently valid claim in this directory.
@@ -85,11 +85,11 @@ impl Claim {
             }
             Err(error) => return Err(unknown(&error)),
         };
-        let (claim, machine) = Self::parse(&text).ok_or_else(|| unknown(&"it is damaged"))?;
+        let (claim, boot_identity) = Self::parse(&text).ok_or_else(|| unknown(&"it is damaged"))?;
         if claim.name != name {
             return Err(unknown(&format_args!("it is about {:?}", claim.name)));
         }
-        if machine != self::machine().map_err(|error| unknown(&error))? {
+        if boot_identity != self::boot_identity().map_err(|error| unknown(&error))? {
             return Err(Doubt::Over("the machine was restarted since it was held"));
         }
         let now = now();
@@ -103,21 +103,21 @@ impl Claim {
     }
 
     /// The file's contents.
-    fn text(&self, machine: &str) -> String {
+    fn text(&self, boot_identity: &str) -> String {
         let Self { name, token, written, until } = self;
         let ([written, until], name) = ([written, until].map(Duration::as_nanos), escaped(name));
-        format!("{HEAD}\n{machine}\n{written}\n{until}\n{token}\n{name}\n")
+        format!("{HEAD}\n{boot_identity}\n{written}\n{until}\n{token}\n{name}\n")
     }
 
     /// Parses a claim and its machine. Accepts only the exact output of `text`.
     fn parse(text: &str) -> Option<(Self, &str)> {
         let lines: Vec<&str> = text.lines().collect();
-        let [_, machine, written, until, token, name] = lines[..] else { return None };
+        let [_, boot_identity, written, until, token, name] = lines[..] else { return None };
         let time = |text: &str| text.parse().ok().map(Duration::from_nanos);
         let (written, until) = (time(written)?, time(until)?);
         let name = percent_decode_str(name).decode_utf8().ok()?.into_owned();
         let claim = Self { name, token: token.parse().ok()?, written, until };
-        (claim.text(machine) == text).then_some((claim, machine))
+        (claim.text(boot_identity) == text).then_some((claim, boot_identity))
     }
 }
 
@@ -186,32 +186,32 @@ fn read(path: &Path) -> io::Result<String> {
 }
 
 /// Identifies this boot and this process's clock.
-fn machine() -> io::Result<String> {
-    let start = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
+fn boot_identity() -> io::Result<String> {
+    let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     // A container may have its own clock, unless the kernel lacks time namespaces.
     let clock = match fs::read_link("/proc/self/ns/time") {
         Err(error) if error.kind() == ErrorKind::NotFound => PathBuf::new(),
         clock => clock?,
     };
-    Ok(format!("{} {}", start.trim(), clock.display()))
+    Ok(format!("{} {}", boot_id.trim(), clock.display()))
 }
 
 /// The file name for a lock's name.
 fn file_name(name: &str) -> String {
-    let whole = escaped(name);
-    if whole.len() <= MAX_FILE_NAME {
-        return whole;
+    let encoded = escaped(name);
+    if encoded.len() <= MAX_FILE_NAME {
+        return encoded;
     }
     // The file contains the full name, so a collision does no harm.
-    format!("{}%{:08x}", &whole[..MAX_FILE_NAME], crc32fast::hash(name.as_bytes()))
+    format!("{}%{:08x}", &encoded[..MAX_FILE_NAME], crc32fast::hash(name.as_bytes()))
 }
 
 /// Percent-encodes all but letters, digits and a few punctuation marks. Other processes look for
 /// these names in lower case, which the library cannot write.
 fn escaped(name: &str) -> String {
     let mut escaped = String::with_capacity(name.len());
-    for (place, byte) in name.bytes().enumerate() {
-        if byte.is_ascii_alphanumeric() || b"-_".contains(&byte) || byte == b'.' && place > 0 {
+    for (position, byte) in name.bytes().enumerate() {
+        if byte.is_ascii_alphanumeric() || b"-_".contains(&byte) || byte == b'.' && position > 0 {
             escaped.push(char::from(byte));
         } else {
             escaped.push_str(&format!("%{byte:02x}"));

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use coracle_server::{Failure, Session};
 
-/// The value of `--copies`, if no lock can be taken once one server is down. That is so if a
-/// server predates level 3, and therefore wants copies of locks too.
+/// The value of `--copies`, if no lock can be taken once one server is down. A server below level 3
+/// applies `--copies` to locks too.
 ///
 /// # Errors
 /// When the cluster does not answer.
@@ -23,8 +23,9 @@ pub fn needs_all_servers(session: &mut Session) -> Result<Option<u8>, Failure> {
         .count();
     // Any server may lead next.
     let statuses = session.statuses(LIMIT)?;
-    let old = statuses.iter().filter(|status| status.upgrade.is_none_or(|it| it.known < 3));
-    let copies = old.map(|status| status.least_copies).max();
+    let below_level_3 =
+        statuses.iter().filter(|status| status.upgrade.is_none_or(|it| it.known < 3));
+    let copies = below_level_3.map(|status| status.least_copies).max();
     Ok(copies.filter(|copies| *copies > 1 && usize::from(*copies) >= servers))
 }
 

@@ -13,7 +13,7 @@ pub fn in_command(command: &[impl AsRef<OsStr>]) -> Option<&'static str> {
     in_call(&words)
 }
 
-/// The same for each command of a shell script.
+/// Like [`in_command`], for each command of a shell script.
 pub fn in_script(script: &str) -> Option<&'static str> {
     let mut commands = Vec::new();
     split(&mut script.chars(), None, &mut commands);
@@ -26,21 +26,21 @@ pub fn in_script(script: &str) -> Option<&'static str> {
 }
 
 /// Collects the commands up to `end`. Those of a substitution are cut out of the command around it.
-fn split(letters: &mut Chars<'_>, end: Option<char>, commands: &mut Vec<String>) {
+fn split(chars: &mut Chars<'_>, end: Option<char>, commands: &mut Vec<String>) {
     let (mut command, mut quote) = (String::new(), None);
-    while let Some(letter) = letters.next().filter(|it| quote.is_some() || Some(*it) != end) {
-        match (letter, quote) {
+    while let Some(character) = chars.next().filter(|it| quote.is_some() || Some(*it) != end) {
+        match (character, quote) {
             ('\'' | '"', None) | (_, Some('\'')) | ('"', Some(_)) => {
-                quote = if quote == Some(letter) { None } else { quote.or(Some(letter)) };
-                command.push(letter);
+                quote = if quote == Some(character) { None } else { quote.or(Some(character)) };
+                command.push(character);
             }
-            ('\\', _) => command.extend([letter].into_iter().chain(letters.next())),
-            ('`', _) => split(letters, Some('`'), commands),
+            ('\\', _) => command.extend([character].into_iter().chain(chars.next())),
+            ('`', _) => split(chars, Some('`'), commands),
             ('(', _) if quote.is_none() || command.ends_with('$') => {
-                split(letters, Some(')'), commands);
+                split(chars, Some(')'), commands);
             }
             (';' | '&' | '|' | ')' | '\n', None) => commands.push(mem::take(&mut command)),
-            _ => command.push(letter),
+            _ => command.push(character),
         }
     }
     commands.push(command);
@@ -59,18 +59,18 @@ fn in_call(words: &[String]) -> Option<&'static str> {
         "mount" | "systemd-run" => tool(program),
         name if WRAPPERS.contains(&name) => in_wrapped(arguments, false),
         name if WRAPPERS_WITH_OPERAND.contains(&name) => in_wrapped(arguments, true),
-        _ => tool(program).filter(|_| has(&STARTS)),
+        _ => tool(program).filter(|_| has(&START_SUBCOMMANDS)),
     }
 }
 
-/// Finds the command behind a wrapper's options. Any word after an option may be its value.
+/// Finds the command after a wrapper's options. Any word after an option may be its value.
 fn in_wrapped(arguments: &[String], mut has_operand: bool) -> Option<&'static str> {
     let (mut previous, mut has_script) = ("", false);
-    for (place, word) in arguments.iter().enumerate() {
+    for (position, word) in arguments.iter().enumerate() {
         let found = match previous {
             "-u" | "-g" | "--user" | "--group" => None,
             _ if has_script && word.contains(' ') => in_script(word),
-            _ => in_call(&arguments[place..]),
+            _ => in_call(&arguments[position..]),
         };
         let is_setting = word.starts_with('-')
             || word.contains('=')
@@ -100,7 +100,7 @@ pub const ENGINE_TOOLS: [&str; 6] = ["ctr", "docker", "docker-compose", "incus",
 pub const OTHER_TOOLS: [&str; 4] = ["machinectl", "mount", "systemd-run", "virsh"];
 /// Their subcommands that start work. `restart` is not one: a lock that orders restarts is not meant to
 /// cover what runs.
-const STARTS: [&str; 7] = ["deploy", "exec", "launch", "run", "shell", "start", "up"];
+const START_SUBCOMMANDS: [&str; 7] = ["deploy", "exec", "launch", "run", "shell", "start", "up"];
 /// Programs that run their arguments.
 const WRAPPERS: [&str; 20] = [
     "bash",
@@ -124,7 +124,7 @@ const WRAPPERS: [&str; 20] = [
     "xargs",
     "zsh",
 ];
-/// Those that take one operand before the command.
+/// Wrappers that take one operand before the command.
 const WRAPPERS_WITH_OPERAND: [&str; 6] = ["chrt", "flock", "runuser", "su", "taskset", "timeout"];
 /// Words of the shell that may precede a command.
 const KEYWORDS: [&str; 9] = ["!", "{", "do", "elif", "else", "if", "then", "until", "while"];

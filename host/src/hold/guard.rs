@@ -138,27 +138,27 @@ impl Guarded {
         environment: &Environment<'_>,
         marker: Option<&Marker>,
     ) -> io::Result<(Self, Receiver<TaskEvent>)> {
-        let (far_orders, orders) = io::pipe()?;
-        let (mut reports, far_reports) = io::pipe()?;
+        let (orders_reader, orders) = io::pipe()?;
+        let (mut reports, reports_writer) = io::pipe()?;
         let needs_cgroup = task.reach == Reach::Command && !task.command.is_empty();
         let cgroup = needs_cgroup.then(Cgroup::create).flatten();
         let mut reaper = with_environment("reap", environment, marker);
-        reaper.arg(inherit(&far_orders)?).arg(inherit(&far_reports)?).args(deadline.words());
+        reaper.arg(inherit(&orders_reader)?).arg(inherit(&reports_writer)?).args(deadline.words());
         reaper.args(option("--cgroup", cgroup.as_ref().map(Cgroup::path)));
         let reaper = reaper.args(task.words()?).spawn();
         let mut reaper = reaper.inspect_err(|_| cgroup.iter().for_each(Cgroup::remove))?;
-        drop((far_orders, far_reports));
+        drop((orders_reader, reports_writer));
 
         let guarded = Self { orders: Arc::new(orders) };
-        let (tell, told) = channel();
-        let (killer, tell_end) = (guarded.clone(), tell.clone());
+        let (sender, receiver) = channel();
+        let (killer, end_sender) = (guarded.clone(), sender.clone());
         let reader = threads::spawn("reports", move || {
             let (mut byte, mut is_gone) = ([0], false);
             while reports.read_exact(&mut byte).is_ok() {
                 is_gone |= byte[0] == GONE;
                 if let Some((_, report)) = REPORTS.iter().find(|(code, _)| *code == byte[0]) {
                     // The caller may have ended.
-                    let _told = tell.send(*report);
+                    let _sent = sender.send(*report);
                 }
             }
             is_gone
@@ -170,10 +170,10 @@ impl Guarded {
             cgroup.iter().for_each(Cgroup::kill);
             let is_gone = reader.join().unwrap_or(false);
             cgroup.iter().for_each(Cgroup::remove);
-            let _told =
-                tell_end.send(TaskEvent::Ended(status.filter(|_| is_gone).map(super::code)));
+            let _sent =
+                end_sender.send(TaskEvent::Ended(status.filter(|_| is_gone).map(super::code)));
         })?;
-        Ok((guarded, told))
+        Ok((guarded, receiver))
     }
 
     /// Creates the FIFO that `coracle guard unit` reads, with a first deadline in it. That guard
@@ -184,7 +184,7 @@ impl Guarded {
     #[cfg_attr(not(feature = "service"), expect(dead_code, reason = "only services use it"))]
     pub fn through_fifo(path: &Path, deadline: Deadline) -> io::Result<Self> {
         mkfifo(path, Mode::S_IRUSR | Mode::S_IWUSR)?;
-        // With a reader of its own it opens before the guard has started.
+        // Opening it for reading too keeps `open` from waiting for the guard.
         let mut options = File::options();
         let fifo = options.read(true).write(true).custom_flags(OFlag::O_NONBLOCK.bits());
         let guarded = Self { orders: Arc::new(OwnedFd::from(fifo.open(path)?).into()) };
@@ -261,8 +261,8 @@ fn option(name: &str, path: Option<&Path>) -> Option<OsString> {
 /// Writes a line to standard error, unless that would block.
 fn warn(line: impl Display) {
     let errors = io::stderr();
-    let mut ends = [PollFd::new(errors.as_fd(), PollFlags::POLLOUT)];
-    if poll(&mut ends, WARN_MILLISECONDS) == Ok(1) {
+    let mut fds = [PollFd::new(errors.as_fd(), PollFlags::POLLOUT)];
+    if poll(&mut fds, WARN_MILLISECONDS) == Ok(1) {
         // If it is closed there is nobody to tell.
         let _written = errors.lock().write_all(format!("{line}\n").as_bytes());
     }
@@ -270,7 +270,7 @@ fn warn(line: impl Display) {
 
 /// Sends a report. The caller may have died.
 fn report(mut reports: &File, report: u8) {
-    let _told = reports.write_all(&[report]);
+    let _sent = reports.write_all(&[report]);
 }
 
 fn nanoseconds(time: Duration) -> u64 {
@@ -284,10 +284,10 @@ fn inherit(end: &(impl AsRawFd + AsFd)) -> io::Result<String> {
 }
 
 /// Reopens an inherited end of a pipe as non-blocking and close-on-exec.
-fn inherited(number: i32, is_written: bool) -> io::Result<File> {
+fn inherited(number: i32, is_writer: bool) -> io::Result<File> {
     let file = File::options()
-        .read(!is_written)
-        .write(is_written)
+        .read(!is_writer)
+        .write(is_writer)
         .custom_flags(OFlag::O_NONBLOCK.bits())
         .open(format!("/proc/self/fd/{number}"))?;
     nix::unistd::close(number)?;
@@ -317,5 +317,5 @@ const REPORTS: [(u8, TaskEvent); 7] = [
     (RETRYING, TaskEvent::Retrying),
     (UNCLEAN, TaskEvent::Unclean),
 ];
-/// How long a warning waits for room.
+/// How long a warning waits for standard error to become writable.
 const WARN_MILLISECONDS: u8 = 100;

@@ -12,22 +12,22 @@ use crate::system::threads;
 #[derive(Default)]
 pub struct Outage {
     inquiry: Option<Receiver<Cause>>,
-    asked: Option<Instant>,
-    told: Option<Cause>,
+    last_inquiry: Option<Instant>,
+    reported: Option<Cause>,
 }
 
 impl Outage {
     /// Returns the cause of the outage, once each time it changes.
     pub fn poll(&mut self, session: &Session) -> Option<Cause> {
         match self.inquiry.as_ref().map(Receiver::try_recv) {
-            Some(Ok(cause)) if self.told.as_ref() != Some(&cause) => {
-                self.told = Some(cause);
-                return self.told.clone();
+            Some(Ok(cause)) if self.reported.as_ref() != Some(&cause) => {
+                self.reported = Some(cause);
+                return self.reported.clone();
             }
             Some(Ok(_) | Err(TryRecvError::Empty)) => {}
             None | Some(Err(TryRecvError::Disconnected)) => {
-                if self.asked.is_none_or(|asked| asked.elapsed() >= INTERVAL) {
-                    self.asked = Some(Instant::now());
+                if self.last_inquiry.is_none_or(|last_inquiry| last_inquiry.elapsed() >= INTERVAL) {
+                    self.last_inquiry = Some(Instant::now());
                     let inquiry = inquire(session);
                     self.inquiry = inquiry.inspect_err(|why| log::debug!("{UNKNOWN}: {why}")).ok();
                 }
@@ -39,14 +39,14 @@ impl Outage {
 
 fn inquire(session: &Session) -> std::io::Result<Receiver<Cause>> {
     let mut session = session.with_servers(session.servers())?;
-    let (tell, told) = channel();
+    let (sender, receiver) = channel();
     threads::spawn("outage", move || match cause(&mut session) {
         // The outage may be over.
-        Ok(cause) => drop(cause.map(|cause| tell.send(cause))),
+        Ok(cause) => drop(cause.map(|cause| sender.send(cause))),
         // The silence itself was reported.
         Err(failure) => log::debug!("{UNKNOWN}: {}", failure.why()),
     })?;
-    Ok(told)
+    Ok(receiver)
 }
 
 /// Finds the cause in the nodes' statuses.

@@ -30,7 +30,7 @@ use crate::text::print::failed;
 
 /// Holds the named lock while the task runs, and returns the command's status.
 pub fn run(name: &str, arguments: &HoldArguments, client: Client) -> ExitCode {
-    let signals = match heed() {
+    let signals = match catch_signals() {
         Ok(signals) => signals,
         Err(why) => return failed(format_args!("error: signals cannot be caught: {why}")),
     };
@@ -45,7 +45,7 @@ pub fn run(name: &str, arguments: &HoldArguments, client: Client) -> ExitCode {
     hold.notifier.tell("READY=1");
     let ended = hold.wait(client).and_then(|(place, held)| hold.run(&place, &held));
     ExitCode::from(ended.unwrap_or_else(|end| {
-        if let End::Because(why, _) = &end {
+        if let End::Failed(why, _) = &end {
             hold.say(why);
         }
         end.status()
@@ -60,7 +60,7 @@ struct Hold<'a> {
     signals: Receiver<i32>,
     notifier: Notifier,
     /// When the watchdog was last pinged.
-    alive: Instant,
+    last_ping: Instant,
     /// Where `coracle holds` looks, if it can be written.
     directory: Option<PathBuf>,
     /// Only with `--on-loss`, and if it can be written.
@@ -72,7 +72,7 @@ struct Hold<'a> {
 
 /// What happened while the task ran.
 #[derive(Default)]
-struct Course {
+struct RunState {
     is_lost: bool,
     /// The guard was killed.
     is_killed: bool,
@@ -91,14 +91,14 @@ enum End {
     /// This signal came first.
     Signal(i32),
     /// A message and an exit status.
-    Because(String, u8),
+    Failed(String, u8),
 }
 
 impl End {
     fn status(&self) -> u8 {
         match self {
             Self::Signal(signal) => u8::try_from(128 + signal).unwrap_or(1),
-            Self::Because(_, status) => *status,
+            Self::Failed(_, status) => *status,
         }
     }
 }
@@ -132,7 +132,7 @@ impl<'a> Hold<'a> {
             task,
             signals,
             notifier: Notifier::new(),
-            alive: Instant::now(),
+            last_ping: Instant::now(),
             directory: Some(arguments.directory.clone().unwrap_or_else(claim::own_directory)),
             marker: None,
             pulse: Pulse::default(),
@@ -171,7 +171,7 @@ impl<'a> Hold<'a> {
             self.say(&format!("{problem}; the command will fail unless --on-gain provides it"));
             return Ok(());
         }
-        logging::say_within(format!("error: {problem}\n"), LOOK);
+        logging::say_within(format!("error: {problem}\n"), POLL_INTERVAL);
         Err(ExitCode::from(program::status_of(&error)))
     }
 
@@ -183,31 +183,31 @@ impl<'a> Hold<'a> {
         let started =
             Guarded::start(&self.task, deadline(held), &environment, self.marker.as_ref());
         let (guarded, reports) = started.map_err(|error| {
-            self.give_back(held);
-            End::Because(format!("error: the guard cannot be started: {error}"), 1)
+            self.remove_claim(held);
+            End::Failed(format!("error: the guard cannot be started: {error}"), 1)
         })?;
         self.say(&format!("held, with token {token}"));
-        let (status, course) = self.supervise(place, held, &guarded, &reports);
+        let (status, state) = self.supervise(place, held, &guarded, &reports);
         self.notifier.tell("STOPPING=1");
-        self.give_back(held);
+        self.remove_claim(held);
         if status.is_none() {
             self.clean_up_with_retries(&token);
         }
         HAS_ENDED.store(true, Ordering::Relaxed);
         match status {
-            Some(status) if !course.is_killed && !course.is_lost => {
-                let status = self.conclude(status, &course);
+            Some(status) if !state.is_killed && !state.is_lost => {
+                let status = self.conclude(status, &state);
                 self.pause(self.arguments.linger.unwrap_or_default());
                 place.leave();
                 Ok(status)
             }
-            Some(_) if !course.is_killed => {
-                Err(End::Because("the command has ended".to_owned(), LOST))
+            Some(_) if !state.is_killed => {
+                Err(End::Failed("the command has ended".to_owned(), LOST))
             }
             _ => {
                 place.abandon();
                 let what = if status.is_some() { KILLED } else { UNCONFIRMED };
-                Err(End::Because(format!("{what}: the lock is free once it expires"), LOST))
+                Err(End::Failed(format!("{what}: the lock is free once it expires"), LOST))
             }
         }
     }
@@ -220,18 +220,18 @@ impl<'a> Hold<'a> {
         held: &Held,
         guarded: &Guarded,
         reports: &Receiver<TaskEvent>,
-    ) -> (Option<u8>, Course) {
-        let mut course = Course::default();
+    ) -> (Option<u8>, RunState) {
+        let mut state = RunState::default();
         loop {
-            let mut loss = match place.next(LOOK) {
-                Some(LockStatus::Held(held)) if !course.is_lost && !course.is_killed => {
+            let mut loss = match place.next(POLL_INTERVAL) {
+                Some(LockStatus::Held(held)) if !state.is_lost && !state.is_killed => {
                     guarded.renew(deadline(&held));
-                    if !course.is_retrying {
+                    if !state.is_retrying {
                         self.claim(&held);
                     }
                     None
                 }
-                Some(LockStatus::Lost(why)) => Some(lost(why)),
+                Some(LockStatus::Lost(why)) => Some(describe_loss(why)),
                 Some(LockStatus::Left) => Some(HUNG),
                 _ => None,
             };
@@ -239,52 +239,52 @@ impl<'a> Hold<'a> {
             for report in reports.try_iter() {
                 match report {
                     TaskEvent::Failed => {
-                        course.is_skipped = true;
+                        state.is_skipped = true;
                         self.say("the command of --on-gain has failed");
                     }
-                    TaskEvent::Late => loss = loss.or(Some(lost(LossReason::Silence))),
+                    TaskEvent::Late => loss = loss.or(Some(describe_loss(LossReason::Silence))),
                     TaskEvent::Orphans => self.say(ORPHANS),
                     TaskEvent::Killed => {
-                        course.is_killed = true;
-                        self.give_back(held);
+                        state.is_killed = true;
+                        self.remove_claim(held);
                     }
                     TaskEvent::Survivors => self.say(SURVIVORS),
                     TaskEvent::Retrying => {
                         // The command has ended, so `coracle holds` must not vouch for it.
-                        course.is_retrying = true;
-                        self.give_back(held);
-                        self.on_retrying(course.is_lost);
+                        state.is_retrying = true;
+                        self.remove_claim(held);
+                        self.on_retrying(state.is_lost);
                     }
-                    TaskEvent::Unclean => course.is_unclean = true,
+                    TaskEvent::Unclean => state.is_unclean = true,
                     TaskEvent::Ended(status) => ended = Some(status),
                 }
             }
             if let Some(why) = loss
-                && !mem::replace(&mut course.is_lost, true)
+                && !mem::replace(&mut state.is_lost, true)
             {
                 guarded.end();
-                self.give_back(held);
+                self.remove_claim(held);
                 self.say(&format!("lost, and the command is ended: {why}"));
             }
             if let Some(status) = ended {
-                return (status, course);
+                return (status, state);
             }
             for signal in self.signals.try_iter() {
                 let is_stop = matches!(signal, SIGINT | SIGQUIT | SIGTERM);
                 // No lock is left to keep. The next `hold` on this machine runs the hook once more.
-                if is_stop && course.is_lost && course.is_retrying {
+                if is_stop && state.is_lost && state.is_retrying {
                     self.say(
                         "--on-loss has not succeeded, so the resource may still be active here",
                     );
-                    return (Some(LOST), course);
+                    return (Some(LOST), state);
                 }
-                course.is_stopped |= is_stop;
+                state.is_stopped |= is_stop;
                 guarded.forward(signal);
             }
             if self.arguments.pass_systemd {
                 self.pulse.beat();
             } else {
-                self.show_life();
+                self.heartbeat();
             }
         }
     }
@@ -302,12 +302,12 @@ impl<'a> Hold<'a> {
     }
 
     /// Explains a failure under a lock that was never lost, and returns the exit status.
-    fn conclude(&self, status: u8, course: &Course) -> u8 {
-        let has_failed = status != 0 && !course.is_stopped;
-        if has_failed && !course.is_skipped && self.task.reach == Reach::UserNamespace {
+    fn conclude(&self, status: u8, state: &RunState) -> u8 {
+        let has_failed = status != 0 && !state.is_stopped;
+        if has_failed && !state.is_skipped && self.task.reach == Reach::UserNamespace {
             self.say(&format!("the command has failed with status {status}. {USER_NAMESPACE}"));
         }
-        if !course.is_unclean {
+        if !state.is_unclean {
             return status;
         }
         self.say("releasing the lock although --on-loss has failed, as --on-loss-retry asks");
@@ -315,16 +315,16 @@ impl<'a> Hold<'a> {
     }
 
     fn pause(&mut self, duration: Duration) {
-        let begun = Instant::now();
-        while begun.elapsed() < duration {
-            self.show_life();
-            thread::sleep(LOOK);
+        let started = Instant::now();
+        while started.elapsed() < duration {
+            self.heartbeat();
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Runs `--on-loss` for an earlier holder on this machine that was killed, or whose hook failed.
     /// Returns false while that holder is still alive.
-    fn catch_up(&mut self) -> bool {
+    fn run_missed_cleanup(&mut self) -> bool {
         let Some(marker) = self.marker.clone() else { return true };
         let cleanup = marker.cleanup().and_then(|cleanup| {
             let Cleanup::Missed(token) = &cleanup else { return Ok(cleanup) };
@@ -346,12 +346,12 @@ impl<'a> Hold<'a> {
     /// Does the work of a reaper that was killed. Otherwise two machines could have the same
     /// address.
     fn clean_up_with_retries(&mut self, token: &str) {
-        let (begun, mut marker) = (Instant::now(), self.marker.clone());
-        let mut is_told = false;
+        let (started, mut marker) = (Instant::now(), self.marker.clone());
+        let mut is_reported = false;
         while !self.clean_up(token, marker.take().as_ref())
-            && begun.elapsed() + guard::RETRY_AFTER <= self.task.on_loss_retry
+            && started.elapsed() + guard::RETRY_AFTER <= self.task.on_loss_retry
         {
-            if !mem::replace(&mut is_told, true) {
+            if !mem::replace(&mut is_reported, true) {
                 self.on_retrying(false);
             }
             self.pause(guard::RETRY_AFTER);
@@ -366,7 +366,7 @@ impl<'a> Hold<'a> {
         let command = guard::cleanup(&self.task, &self.environment(token), marker);
         let ended = command.and_then(|mut command| command.spawn()).and_then(|mut child| {
             while child.try_wait()?.is_none() {
-                self.pause(LOOK);
+                self.pause(POLL_INTERVAL);
             }
             child.wait()
         });
@@ -398,7 +398,7 @@ impl<'a> Hold<'a> {
     }
 
     /// Removes the claim.
-    fn give_back(&mut self, held: &Held) {
+    fn remove_claim(&mut self, held: &Held) {
         let claim = self.claim_of(held);
         let removed = self.directory.as_deref().map_or(Ok(()), |directory| claim.remove(directory));
         self.check_claim(removed);
@@ -410,45 +410,48 @@ impl<'a> Hold<'a> {
     }
 
     /// A file that cannot be written is no reason to give up the lock.
-    fn check_claim(&mut self, done: io::Result<()>) {
-        let Err(error) = done else { return };
+    fn check_claim(&mut self, result: io::Result<()>) {
+        let Err(error) = result else { return };
         if let Some(directory) = self.directory.take() {
             let directory = directory.display();
             self.say(&format!("`coracle holds` will not know of it: {directory}: {error}"));
         }
     }
 
-    fn show_life(&mut self) {
+    fn heartbeat(&mut self) {
         self.pulse.beat();
-        if self.notifier.watchdog().is_some_and(|span| self.alive.elapsed() >= span) {
-            self.alive = Instant::now();
+        if self.notifier.watchdog().is_some_and(|interval| self.last_ping.elapsed() >= interval) {
+            self.last_ping = Instant::now();
             self.notifier.tell("WATCHDOG=1");
         }
     }
 
     fn say(&self, what: &str) {
-        logging::say_within(format!("{}: {what}\n", printable(self.name.as_bytes())), LOOK);
+        logging::say_within(
+            format!("{}: {what}\n", printable(self.name.as_bytes())),
+            POLL_INTERVAL,
+        );
         self.notifier.show(what);
     }
 }
 
 /// Catches the signals that `hold` passes on. Those ignored at the start stay ignored, also in the
 /// command. After the task has ended, a termination signal exits at once.
-fn heed() -> io::Result<Receiver<i32>> {
+fn catch_signals() -> io::Result<Receiver<i32>> {
     let status = fs::read_to_string("/proc/self/status")?;
     let mut signals = Signals::new(SIGNALS.iter().filter(|signal| !is_ignored(&status, **signal)))?;
-    let (tell, told) = channel();
+    let (sender, receiver) = channel();
     threads::spawn("signals", move || {
         for signal in signals.forever() {
-            if HAS_ENDED.load(Ordering::Relaxed) && !is_message(signal) {
+            if HAS_ENDED.load(Ordering::Relaxed) && !is_for_command(signal) {
                 std::process::exit(128 + signal);
             }
-            if tell.send(signal).is_err() {
+            if sender.send(signal).is_err() {
                 break;
             }
         }
     })?;
-    Ok(told)
+    Ok(receiver)
 }
 
 /// Keeps systemd from killing this process while it stops, which would free the lock. A shutdown
@@ -472,7 +475,7 @@ fn postpone_kill() -> io::Result<()> {
 }
 
 /// Whether a signal is meant only for the command.
-const fn is_message(signal: i32) -> bool {
+const fn is_for_command(signal: i32) -> bool {
     matches!(signal, SIGUSR1 | SIGUSR2)
 }
 
@@ -481,7 +484,7 @@ fn deadline(held: &Held) -> Deadline {
     Deadline { stop: held.at(STOP_PERCENT), kill: held.at(KILL_PERCENT) }
 }
 
-const fn lost(why: LossReason) -> &'static str {
+const fn describe_loss(why: LossReason) -> &'static str {
     match why {
         LossReason::Silence => "no renewal was answered in time",
         LossReason::Ended => "the cluster has ended the lease",
@@ -504,7 +507,7 @@ static HAS_ENDED: AtomicBool = AtomicBool::new(false);
 /// The command is asked to stop, and killed, after these shares of a renewal's validity.
 const STOP_PERCENT: u32 = 60;
 const KILL_PERCENT: u32 = 90;
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The same status as for a lost lease.
 const LOST: u8 = 2;
 /// The status when only `--on-loss` has failed.

@@ -27,10 +27,10 @@ impl Account {
     /// Checks that both exist, and that this process may switch to them.
     ///
     /// # Errors
-    /// When not.
+    /// If either is unknown, or this process is not root.
     pub fn check(&self) -> io::Result<()> {
-        let is_wanted = self.user()?.is_some() | self.group()?.is_some();
-        if is_wanted && !geteuid().is_root() {
+        let is_requested = self.user()?.is_some() | self.group()?.is_some();
+        if is_requested && !geteuid().is_root() {
             return Err(Error::other("--user and --group need root"));
         }
         Ok(())

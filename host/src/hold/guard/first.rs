@@ -29,11 +29,11 @@ pub fn run(
     let orders = inherited(orders, false)?;
     let reports = inherited(reports, true)?;
     set_child_subreaper(true)?;
-    let mut heeded = passed_on();
-    heeded.add(Signal::SIGCHLD);
-    heeded.thread_block()?;
-    let signals = SignalFd::with_flags(&heeded, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
-    let mut first = First { orders, signals, heard: Vec::new(), due: Vec::new() };
+    let mut handled = forwarded_signals();
+    handled.add(Signal::SIGCHLD);
+    handled.thread_block()?;
+    let signals = SignalFd::with_flags(&handled, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
+    let mut first = FirstProcess { orders, signals, received: Vec::new(), due: Vec::new() };
     // The guard may have died before the parent-death signal was set.
     if first.wait(Some(Duration::ZERO))? {
         return Err(io::Error::other("its parent has ended"));
@@ -54,12 +54,12 @@ pub fn run(
             first.run_command(task, numbering, &reports)?
         }
     };
-    first.kill_the_rest()?;
+    first.kill_survivors()?;
     Ok(status)
 }
 
 /// The signals that `hold` passes on.
-pub fn passed_on() -> SigSet {
+pub fn forwarded_signals() -> SigSet {
     SIGNALS.into_iter().collect()
 }
 
@@ -69,13 +69,13 @@ pub fn timed_out(option: &str, task: &Task) -> String {
     format!("the command of {option} has not ended within {limit}: killing it; see --hook-timeout")
 }
 
-/// The signals and orders that this process has got.
-struct First {
+/// The signals and orders that this process has received.
+struct FirstProcess {
     orders: File,
     signals: SignalFd,
-    /// Signals that this process has got itself, and when.
-    heard: Vec<(Signal, Instant)>,
-    /// Signals that are to be passed on, and when.
+    /// Signals that this process has received directly, and when.
+    received: Vec<(Signal, Instant)>,
+    /// Signals to forward, and when.
     due: Vec<(Signal, Instant)>,
 }
 
@@ -83,35 +83,35 @@ struct First {
 struct Service<'a> {
     task: &'a Task,
     command: u32,
-    /// The command's, once it has ended.
+    /// The command's exit status, once it has ended.
     status: Option<u8>,
     /// The stop command, while it runs.
-    stopper: Option<u32>,
+    stop_command_id: Option<u32>,
     /// Whether a signal has come that may end the command. SIGHUP may also mean "reload".
     is_ending: bool,
     is_stopping: bool,
     /// Whether the processes that outlive the command were asked to stop.
-    is_rest_asked: bool,
+    are_survivors_signalled: bool,
     kill_at: Option<Instant>,
 }
 
-impl First {
+impl FirstProcess {
     fn run_hook(&mut self, hook: &str, task: &Task) -> io::Result<u8> {
         let child = stage::child(&shell(hook), None).spawn()?.id();
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
             let mut status = None;
-            tree::reap(|one, code| status = status.or((one == child).then_some(code)))?;
+            tree::reap(|ended, code| status = status.or((ended == child).then_some(code)))?;
             if let Some(status) = status {
                 return Ok(status);
             }
-            let Some(left) = task.hook_timeout.checked_sub(begun.elapsed()) else {
+            let Some(remaining) = task.hook_timeout.checked_sub(started.elapsed()) else {
                 warn(timed_out("--on-gain", task));
                 return Ok(TIMED_OUT);
             };
-            self.wait(Some(left))?;
+            self.wait(Some(remaining))?;
             for signal in self.take_due() {
-                if !self.has_got(child, signal) {
+                if !self.child_has_signal(child, signal) {
                     send(child, signal);
                 }
             }
@@ -127,9 +127,10 @@ impl First {
                     return Ok(status);
                 }
                 // A signal to all processes may end the command before its order arrives.
-                let is_signalled = [Signal::SIGINT, Signal::SIGTERM].map(|it| self.has_heard(it));
+                let is_signalled =
+                    [Signal::SIGINT, Signal::SIGTERM].map(|it| self.has_received(it));
                 if service.is_ending || is_signalled.contains(&true) {
-                    service.stop_the_rest();
+                    service.stop_survivors();
                 } else if !task.is_forking || status != 0 {
                     if status == 0 {
                         report(reports, ORPHANS);
@@ -137,26 +138,26 @@ impl First {
                     return Ok(status);
                 }
             }
-            let left = service.kill_at.map(|at| at.saturating_duration_since(Instant::now()));
-            if left.is_some_and(|left| left.is_zero()) {
+            let remaining = service.kill_at.map(|at| at.saturating_duration_since(Instant::now()));
+            if remaining.is_some_and(|remaining| remaining.is_zero()) {
                 warn("the command has not stopped in time: killing it; see --stop-timeout");
                 return Ok(service.status.unwrap_or(KILLED));
             }
-            self.wait(left)?;
+            self.wait(remaining)?;
             for signal in self.take_due() {
                 if signal == Signal::SIGKILL {
                     return Ok(service.status.unwrap_or(KILLED));
                 }
-                service.on_signal(signal, self.has_got(service.command, signal))?;
+                service.on_signal(signal, self.child_has_signal(service.command, signal))?;
             }
         }
     }
 
     /// Kills all descendants. The reaper deals with those that take long.
-    fn kill_the_rest(&mut self) -> io::Result<()> {
-        let begun = Instant::now();
+    fn kill_survivors(&mut self) -> io::Result<()> {
+        let started = Instant::now();
         self.due.clear();
-        while tree::reap(|_, _| ())? && begun.elapsed() < KILL_SPAN {
+        while tree::reap(|_, _| ())? && started.elapsed() < KILL_WAIT {
             tree::signal_all(rustix::process::Signal::KILL);
             self.wait(Some(GROUP_DELAY))?;
         }
@@ -164,41 +165,41 @@ impl First {
     }
 
     /// Waits for a signal or an order, and records it. Returns whether the guard has ended.
-    fn wait(&mut self, longest: Option<Duration>) -> io::Result<bool> {
+    fn wait(&mut self, limit: Option<Duration>) -> io::Result<bool> {
         let next =
             self.due.iter().map(|(_, due)| due.saturating_duration_since(Instant::now())).min();
-        let timeout = longest.into_iter().chain(next).min().map_or(PollTimeout::NONE, |left| {
-            let millis = left.as_millis() + u128::from(!left.is_zero());
+        let timeout = limit.into_iter().chain(next).min().map_or(PollTimeout::NONE, |remaining| {
+            let millis = remaining.as_millis() + u128::from(!remaining.is_zero());
             PollTimeout::try_from(millis).unwrap_or(PollTimeout::MAX)
         });
-        let mut ends = [self.signals.as_fd(), self.orders.as_fd()]
+        let mut fds = [self.signals.as_fd(), self.orders.as_fd()]
             .map(|end| PollFd::new(end, PollFlags::POLLIN));
-        match poll(&mut ends, timeout) {
+        match poll(&mut fds, timeout) {
             Ok(_) | Err(Errno::EINTR) => {}
             Err(error) => return Err(error.into()),
         }
         while let Some(signal) = self.signals.read_signal()? {
             let signal = i32::try_from(signal.ssi_signo).map(Signal::try_from);
             if let Ok(Ok(signal)) = signal {
-                self.heard.retain(|(other, _)| *other != signal);
-                self.heard.push((signal, Instant::now()));
+                self.received.retain(|(other, _)| *other != signal);
+                self.received.push((signal, Instant::now()));
             }
         }
         let mut orders = [0; 64];
         match self.orders.read(&mut orders) {
             Ok(0) => return Ok(true),
-            Ok(length) => orders[..length].iter().for_each(|order| self.take(*order)),
+            Ok(length) => orders[..length].iter().for_each(|order| self.queue_order(*order)),
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),
         }
         Ok(false)
     }
 
-    fn take(&mut self, order: u8) {
+    fn queue_order(&mut self, order: u8) {
         let (signal, delay) = match Signal::try_from(i32::from(order)) {
             Ok(Signal::SIGKILL) => (Signal::SIGKILL, Duration::ZERO),
             Ok(signal) => (signal, GROUP_DELAY),
-            // The time is over.
+            // The deadline has passed.
             Err(_) => (Signal::SIGTERM, Duration::ZERO),
         };
         self.due.push((signal, Instant::now() + delay));
@@ -209,14 +210,14 @@ impl First {
         self.due.extract_if(.., |(_, due)| *due <= now).map(|(signal, _)| signal).collect()
     }
 
-    /// Whether the child has got this signal already. One that went to all processes, as from a
-    /// terminal or a service manager, has come here too.
-    fn has_got(&self, child: u32, signal: Signal) -> bool {
-        self.has_heard(signal) && getpgid(Some(pid(child))) == getpgid(None)
+    /// Whether the child has received this signal already. One that was sent to the whole group, as
+    /// by a terminal or a service manager, has arrived here too.
+    fn child_has_signal(&self, child: u32, signal: Signal) -> bool {
+        self.has_received(signal) && getpgid(Some(pid(child))) == getpgid(None)
     }
 
-    fn has_heard(&self, signal: Signal) -> bool {
-        self.heard.iter().any(|(it, at)| *it == signal && at.elapsed() < GROUP_SPAN)
+    fn has_received(&self, signal: Signal) -> bool {
+        self.received.iter().any(|(it, at)| *it == signal && at.elapsed() < GROUP_WINDOW)
     }
 }
 
@@ -226,10 +227,10 @@ impl<'a> Service<'a> {
             task,
             command: numbering.spawn(&mut stage::child(&task.command, Some(task)))?,
             status: None,
-            stopper: None,
+            stop_command_id: None,
             is_ending: false,
             is_stopping: false,
-            is_rest_asked: false,
+            are_survivors_signalled: false,
             kill_at: None,
         })
     }
@@ -240,7 +241,11 @@ impl<'a> Service<'a> {
         let has_children = tree::reap(|child, status| {
             if child == self.command && self.status.is_none() {
                 self.status = Some(status);
-            } else if self.stopper.take_if(|stopper| *stopper == child).is_some() {
+            } else if self
+                .stop_command_id
+                .take_if(|stop_command_id| *stop_command_id == child)
+                .is_some()
+            {
                 stopped = Some(status);
             }
         })?;
@@ -253,8 +258,8 @@ impl<'a> Service<'a> {
         Ok(has_children)
     }
 
-    /// Handles a signal for `hold`. The command `has_got` it too if it was sent to all processes.
-    fn on_signal(&mut self, signal: Signal, has_got: bool) -> io::Result<()> {
+    /// Handles a signal for `hold`. With `child_has_signal`, it was sent to the command too.
+    fn on_signal(&mut self, signal: Signal, child_has_signal: bool) -> io::Result<()> {
         self.is_ending |= matches!(signal, Signal::SIGINT | Signal::SIGQUIT | Signal::SIGTERM);
         let mut sent = signal;
         if signal == Signal::SIGTERM {
@@ -262,14 +267,15 @@ impl<'a> Service<'a> {
             self.kill_within(self.task.stop_timeout);
             if let Some(hook) = &self.task.stop_command {
                 if is_first {
-                    self.stopper = Some(stage::child(&shell(hook), Some(self.task)).spawn()?.id());
+                    self.stop_command_id =
+                        Some(stage::child(&shell(hook), Some(self.task)).spawn()?.id());
                 }
                 return Ok(());
             }
             sent = self.stop_signal();
         }
         match self.status {
-            None if has_got && sent == signal => {}
+            None if child_has_signal && sent == signal => {}
             None => send(self.command, sent),
             // A daemon that has forked has no known main process.
             Some(_) if !self.is_ending => signal_all(sent),
@@ -280,12 +286,14 @@ impl<'a> Service<'a> {
 
     /// Asks the processes that outlive the command to stop. They come second, because a daemon such
     /// as PostgreSQL stops its children in an order of its own.
-    fn stop_the_rest(&mut self) {
+    fn stop_survivors(&mut self) {
         self.is_ending = true;
-        if self.stopper.is_none() && !std::mem::replace(&mut self.is_rest_asked, true) {
+        if self.stop_command_id.is_none()
+            && !std::mem::replace(&mut self.are_survivors_signalled, true)
+        {
             signal_all(self.stop_signal());
         }
-        self.kill_within(self.task.stop_timeout.or(Some(REST_TIMEOUT)));
+        self.kill_within(self.task.stop_timeout.or(Some(SURVIVOR_TIMEOUT)));
     }
 
     fn kill_within(&mut self, limit: Option<Duration>) {
@@ -325,14 +333,14 @@ const SIGNALS: [Signal; 6] = [
     Signal::SIGUSR1,
     Signal::SIGUSR2,
 ];
-/// How long a signal waits for the one that the command may have got itself.
+/// How long forwarding waits, in case the command has received the signal directly.
 const GROUP_DELAY: Duration = Duration::from_millis(50);
-/// Signals of this age were sent together.
-const GROUP_SPAN: Duration = Duration::from_secs(1);
+/// Signals within this window count as sent together.
+const GROUP_WINDOW: Duration = Duration::from_secs(1);
 /// How long processes that outlive the command have to stop, without `--stop-timeout`.
-const REST_TIMEOUT: Duration = Duration::from_secs(30);
+const SURVIVOR_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long this process waits for those that it has killed.
-const KILL_SPAN: Duration = Duration::from_millis(200);
+const KILL_WAIT: Duration = Duration::from_millis(200);
 /// The status of a hook that took too long, the same as with `timeout`.
 const TIMED_OUT: u8 = 124;
 /// The status of a command that got SIGKILL.

@@ -39,7 +39,7 @@ impl Numbering {
                 let mut probe = stage::probe("id").spawn()?;
                 let is_shared = probe.wait()?.success();
                 if !is_shared {
-                    warn(format!("{DIFFERS}: clone3 with set_tid is not available"));
+                    warn(format!("{ID_MISMATCH_WARNING}: clone3 with set_tid is not available"));
                 }
                 Ok(Self { id: Some(probe.id()), is_shared })
             }
@@ -81,7 +81,7 @@ impl Numbering {
                     warn(format!("error: the command cannot be started: {}", command.exec()));
                     process::exit(stage::BROKEN.into());
                 }
-                Err(error) => warn(format!("{DIFFERS}: {error}")),
+                Err(error) => warn(format!("{ID_MISMATCH_WARNING}: {error}")),
             }
         }
         Ok(command.spawn()?.id())
@@ -135,7 +135,7 @@ struct CloneArguments {
     set_tid_size: u64,
 }
 
-const DIFFERS: &str = "the command's process id is not valid outside its namespace";
+const ID_MISMATCH_WARNING: &str = "the command's process id is not valid outside its namespace";
 /// At most this many ids are skipped. A prime, so that a regular stride outside reaches them all.
 const SKIPPED_IDS: u32 = 251;
 const RETRIES: u32 = 10;

@@ -52,9 +52,9 @@ impl Marker {
     }
 
     /// Locks it, or returns `None` if another process owns it.
-    pub(super) fn own(&self) -> io::Result<Option<File>> {
+    pub(super) fn lock(&self) -> io::Result<Option<File>> {
         let file = self.open()?;
-        // A reader has it for an instant.
+        // A reader may hold the lock briefly.
         for _ in 0..LOCK_ATTEMPTS {
             match file.try_lock() {
                 Ok(()) => return Ok(Some(file)),

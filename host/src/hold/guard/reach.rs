@@ -16,7 +16,7 @@ use super::stage;
 pub enum Reach {
     /// All of the command's descendants, through a PID namespace.
     Namespace,
-    /// The same for a user without privileges: the PID namespace needs a user namespace.
+    /// The same for an unprivileged user, whose PID namespace needs a user namespace.
     UserNamespace,
     /// The command itself, unless it changes its user. The reaper kills the rest.
     #[default]
@@ -33,8 +33,8 @@ impl Reach {
             return Ok(Self::Namespace);
         }
         // In a user namespace a process has no privileges outside, such as that to set an address.
-        let is_wanted = has_no_privileges()? && probe("user-namespace")?;
-        Ok(if is_wanted { Self::UserNamespace } else { Self::Command })
+        let is_usable = has_no_privileges()? && probe("user-namespace")?;
+        Ok(if is_usable { Self::UserNamespace } else { Self::Command })
     }
 
     /// Makes the next child the first process of a new namespace, if there is to be one.
@@ -68,11 +68,11 @@ impl Reach {
 
 /// Mounts the `/proc` of this process's namespace. All other mounts stay shared with the machine.
 pub fn mount_proc() -> nix::Result<()> {
-    let nothing = None::<&str>;
+    let none = None::<&str>;
     unshare(CloneFlags::CLONE_NEWNS)?;
-    mount(nothing, "/proc", nothing, MsFlags::MS_PRIVATE, nothing)?;
+    mount(none, "/proc", none, MsFlags::MS_PRIVATE, none)?;
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    mount(Some("proc"), "/proc", Some("proc"), flags, nothing)
+    mount(Some("proc"), "/proc", Some("proc"), flags, none)
 }
 
 /// Whether mounts propagate out of a new mount namespace, as they do under systemd.

@@ -49,7 +49,7 @@ pub fn run(task: &Task, link: &Link, marker: Option<&Marker>) -> io::Result<u8> 
     }
     if !reaper.sweep(REPORT_AFTER)? {
         report(&reports, SURVIVORS);
-        // An address must go even if they stay.
+        // An address must be removed even if they survive.
         reaper.sweep(CLEAN_AFTER)?;
     }
     if reaper.clean_with_retries(task, &reports)? {
@@ -68,7 +68,7 @@ pub fn run(task: &Task, link: &Link, marker: Option<&Marker>) -> io::Result<u8> 
 /// Runs only `--on-loss`, once: with a marker, only if that is still set. Returns 1 if it fails.
 pub fn clean(task: &Task, marker: Option<&Marker>) -> io::Result<u8> {
     let mut reaper = Reaper::new()?;
-    let marked = match marker.map(Marker::own).transpose()? {
+    let marked = match marker.map(Marker::lock).transpose()? {
         None => None,
         Some(Some(file)) if file.metadata()?.len() > 0 => Some(file),
         // Another process was faster.
@@ -82,15 +82,16 @@ pub fn clean(task: &Task, marker: Option<&Marker>) -> io::Result<u8> {
 
 /// Sets the marker. A file that cannot be written is no reason to leave the service down.
 fn mark(marker: &Marker) -> Option<File> {
-    let marked = marker.own().and_then(|file| {
+    let marked = marker.lock().and_then(|file| {
         let mut file = file.ok_or_else(|| io::Error::other("another `hold` uses it"))?;
         file.set_len(0)?;
         file.write_all(env::var(TOKEN).map_err(io::Error::other)?.as_bytes())?;
         Ok(file)
     });
     let path = marker.path().display();
-    let lost = |error: &io::Error| warn(format!("--on-loss is lost in a crash: {path}: {error}"));
-    marked.inspect_err(lost).ok()
+    let warn_unmarked =
+        |error: &io::Error| warn(format!("--on-loss is lost in a crash: {path}: {error}"));
+    marked.inspect_err(warn_unmarked).ok()
 }
 
 fn clear(marked: Option<File>) -> io::Result<()> {
@@ -105,29 +106,29 @@ fn has_reader(pipe: &File) -> io::Result<bool> {
 /// A subreaper that does not stay stopped.
 struct Reaper {
     children: SignalFd,
-    /// They send SIGCONT unless they are restarted in time.
+    /// Timers that send SIGCONT unless they are restarted in time.
     wakers: [Timer; 2],
 }
 
 impl Reaper {
     fn new() -> io::Result<Self> {
         let child = SigSet::from(Signal::SIGCHLD);
-        (first::passed_on() | child).thread_block()?;
+        (first::forwarded_signals() | child).thread_block()?;
         set_child_subreaper(true)?;
         let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
         let wake = SigevNotify::SigevSignal { signal: Signal::SIGCONT, si_value: 0 };
         let waker = || Timer::new(ClockId::CLOCK_BOOTTIME, SigEvent::new(wake));
         let children = SignalFd::with_flags(&child, flags)?;
         let mut reaper = Self { children, wakers: [waker()?, waker()?] };
-        reaper.stay_awake()?;
+        reaper.restart_wakers()?;
         Ok(reaper)
     }
 
     /// Kills all descendants, for this long at most. Returns whether they are gone.
     fn sweep(&mut self, limit: Duration) -> io::Result<bool> {
-        let begun = Instant::now();
+        let started = Instant::now();
         while tree::reap(|_, _| ())? {
-            if begun.elapsed() >= limit {
+            if started.elapsed() >= limit {
                 return Ok(false);
             }
             tree::signal_all(rustix::process::Signal::KILL);
@@ -138,13 +139,13 @@ impl Reaper {
 
     /// Runs `--on-loss` until it succeeds or may not be retried. Returns whether it succeeded.
     fn clean_with_retries(&mut self, task: &Task, reports: &File) -> io::Result<bool> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let Some(mut problem) = self.clean(task)? else { return Ok(true) };
         warn(&problem);
-        let mut is_told = false;
+        let mut is_reported = false;
         // Without `hold` nobody keeps the lock, and a retry could undo a later --on-gain.
-        while begun.elapsed() + RETRY_AFTER <= task.on_loss_retry && has_reader(reports)? {
-            if !mem::replace(&mut is_told, true) {
+        while started.elapsed() + RETRY_AFTER <= task.on_loss_retry && has_reader(reports)? {
+            if !mem::replace(&mut is_reported, true) {
                 report(reports, RETRYING);
             }
             let failed = Instant::now();
@@ -164,7 +165,7 @@ impl Reaper {
     fn clean(&mut self, task: &Task) -> io::Result<Option<String>> {
         let Some(hook) = &task.on_loss else { return Ok(None) };
         let mut shell = stage::child(&first::shell(hook), None).spawn()?;
-        let begun = Instant::now();
+        let started = Instant::now();
         let problem = loop {
             match shell.try_wait()?.map(code) {
                 Some(0) => break None,
@@ -173,7 +174,7 @@ impl Reaper {
                         "the command of --on-loss has failed with status {status}"
                     ));
                 }
-                None if begun.elapsed() >= task.hook_timeout => {
+                None if started.elapsed() >= task.hook_timeout => {
                     break Some(first::timed_out("--on-loss", task));
                 }
                 None => self.pause()?,
@@ -186,9 +187,9 @@ impl Reaper {
 
     /// Waits a moment, or until a child ends.
     fn pause(&mut self) -> io::Result<()> {
-        self.stay_awake()?;
-        let mut ends = [PollFd::new(self.children.as_fd(), PollFlags::POLLIN)];
-        match poll(&mut ends, PAUSE_MILLISECONDS) {
+        self.restart_wakers()?;
+        let mut fds = [PollFd::new(self.children.as_fd(), PollFlags::POLLIN)];
+        match poll(&mut fds, PAUSE_MILLISECONDS) {
             Ok(_) | Err(Errno::EINTR) => {}
             Err(error) => return Err(error.into()),
         }
@@ -196,7 +197,7 @@ impl Reaper {
         Ok(())
     }
 
-    fn stay_awake(&mut self) -> io::Result<()> {
+    fn restart_wakers(&mut self) -> io::Result<()> {
         for (waker, delay) in self.wakers.iter_mut().zip(WAKE_AFTER) {
             waker.set(Expiration::Interval(delay.into()), TimerSetTimeFlags::empty())?;
         }

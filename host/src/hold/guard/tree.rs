@@ -63,7 +63,7 @@ pub fn signal_all(signal: Signal) {
     let found = all.len();
     all.retain(|process| is_kill || !process.is_wrapper());
     if is_init && all.len() == found {
-        // This misses nobody in the namespace, and reaches nobody outside.
+        // This reaches every process in the namespace, and none outside.
         let signal = nix::sys::signal::Signal::try_from(signal.as_raw()).ok();
         let _sent = nix::sys::signal::kill(nix::unistd::Pid::from_raw(-1), signal);
         return;
@@ -80,7 +80,7 @@ fn descendants() -> Vec<Process> {
     all
 }
 
-/// A descendant, by a handle that never comes to mean another process. It also works if `/proc`
+/// A descendant, by a handle that can never refer to another process. It also works if `/proc`
 /// belongs to an outer namespace.
 enum Process {
     /// Its id in `/proc`, which it keeps until this process reaps it. It takes no descriptor, so
@@ -96,11 +96,11 @@ impl Process {
     }
 
     fn children(&self) -> Vec<Self> {
-        let open = |child| Some((child, check(File::open(Self::Child(child).path()))?));
+        let open = |child| Some((child, ok_or_warn(File::open(Self::Child(child).path()))?));
         let opened: Vec<_> = list_children(&self.path()).into_iter().filter_map(open).collect();
         // An id may have been reused before it was opened.
-        let still = list_children(&self.path());
-        let opened = opened.into_iter().filter(|(child, _)| still.contains(child));
+        let current = list_children(&self.path());
+        let opened = opened.into_iter().filter(|(child, _)| current.contains(child));
         opened.map(|(_, directory)| Self::Other(directory)).collect()
     }
 
@@ -124,9 +124,9 @@ impl Process {
     fn signal(&self, signal: Signal) {
         // It may have ended, or belong to another user. Its parent waits for it either way.
         let _sent = match self {
-            Self::Child(child) if is_proc_own() => kill_process(*child, signal),
+            Self::Child(child) if has_own_proc() => kill_process(*child, signal),
             Self::Child(_) => {
-                let Some(directory) = check(File::open(self.path())) else { return };
+                let Some(directory) = ok_or_warn(File::open(self.path())) else { return };
                 pidfd_send_signal(directory, signal)
             }
             Self::Other(directory) => pidfd_send_signal(directory, signal),
@@ -134,7 +134,7 @@ impl Process {
     }
 
     fn read(&self, name: &str) -> Option<String> {
-        let bytes = check(fs::read(self.path().join(name)))?;
+        let bytes = ok_or_warn(fs::read(self.path().join(name)))?;
         Some(String::from_utf8_lossy(&bytes).into_owned())
     }
 
@@ -147,21 +147,22 @@ impl Process {
 }
 
 /// Whether the ids in `/proc` are those of this process's namespace.
-fn is_proc_own() -> bool {
+fn has_own_proc() -> bool {
     let own = getpid().as_raw_pid().to_string();
-    check(fs::read_link("/proc/self")).is_some_and(|link| link.as_os_str() == own.as_str())
+    ok_or_warn(fs::read_link("/proc/self")).is_some_and(|link| link.as_os_str() == own.as_str())
 }
 
 fn list_children(parent: &Path) -> Vec<Pid> {
-    let threads = check(fs::read_dir(parent.join("task"))).into_iter().flatten().filter_map(check);
-    let lists = threads.filter_map(|it| check(fs::read_to_string(it.path().join("children"))));
+    let threads =
+        ok_or_warn(fs::read_dir(parent.join("task"))).into_iter().flatten().filter_map(ok_or_warn);
+    let lists = threads.filter_map(|it| ok_or_warn(fs::read_to_string(it.path().join("children"))));
     let numbers = lists.collect::<Vec<_>>().join(" ");
     numbers.split_whitespace().filter_map(|number| Pid::from_raw(number.parse().ok()?)).collect()
 }
 
-/// The result of a read in `/proc`. Warns once of any error but that the process has ended. The
-/// search goes on, because the other processes must still get their signal.
-fn check<T>(read: io::Result<T>) -> Option<T> {
+/// The result of a read in `/proc`. Warns once of any error other than an ended process. The search
+/// continues, because the other processes must still get their signal.
+fn ok_or_warn<T>(read: io::Result<T>) -> Option<T> {
     static WARNING: Once = Once::new();
     let warn_of = |error: &io::Error| {
         if error.kind() != ErrorKind::NotFound && Errno::from_io_error(error) != Some(Errno::SRCH) {

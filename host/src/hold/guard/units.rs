@@ -79,7 +79,7 @@ pub fn kill_escaped(units: &[String]) -> io::Result<bool> {
 /// The group in systemd's hierarchy, given the text of a `/proc/PID/cgroup`.
 pub fn control_group(groups: &str) -> Option<&str> {
     let group = |prefix| groups.lines().find_map(|line| Some(line.split_once(prefix)?.1));
-    // A systemd in a container may not use the older hierarchy that its host has.
+    // In a container, systemd may not use the version 1 hierarchy of its host.
     group(":name=systemd:").filter(|group| *group != "/").or_else(|| group("0::"))
 }
 

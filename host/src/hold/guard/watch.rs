@@ -27,11 +27,12 @@ pub fn run(task: &Task, link: &Link) -> io::Result<u8> {
     let mut timer = Fuse::new()?;
     let deadline = link.deadline();
     timer.arm(deadline.kill)?;
-    // They are for the command: this process ends after it.
-    first::passed_on().thread_block()?;
+    // These signals are meant for the command, which this process outlives.
+    first::forwarded_signals().thread_block()?;
     let orders = Some(inherited(link.orders, false)?);
     let reports = inherited(link.reports, true)?;
-    let mut guard = Guard { timer, deadline, orders, reports, is_over: false, is_ending: false };
+    let mut guard =
+        Guard { timer, deadline, orders, reports, ignores_renewals: false, is_ending: false };
     if let Some(cgroup) = link.cgroup.clone() {
         Cgroup::from(cgroup).join();
     }
@@ -49,7 +50,7 @@ pub fn run(task: &Task, link: &Link) -> io::Result<u8> {
         return Ok(0);
     }
     if guard.is_ending {
-        return Ok(ENDED_BEFORE);
+        return Ok(STOPPED_BEFORE_START);
     }
     let numbering = Numbering::choose(task.reach)?;
     task.reach.enter()?;
@@ -67,7 +68,8 @@ pub fn run_as_unit(fifo: &Path, units: &[String]) -> io::Result<u8> {
     let mut timer = Fuse::new()?;
     timer.arm(deadline.kill)?;
     let (orders, reports) = (Some(orders), File::options().write(true).open("/dev/null")?);
-    let mut guard = Guard { timer, deadline, orders, reports, is_over: false, is_ending: false };
+    let mut guard =
+        Guard { timer, deadline, orders, reports, ignores_renewals: false, is_ending: false };
     Notifier::new().tell("READY=1");
     while !guard.is_ending {
         guard.step(None)?;
@@ -83,7 +85,7 @@ struct Guard {
     orders: Option<File>,
     reports: File,
     /// Whether renewals are ignored.
-    is_over: bool,
+    ignores_renewals: bool,
     /// Whether the end was asked for.
     is_ending: bool,
 }
@@ -91,62 +93,62 @@ struct Guard {
 impl Guard {
     /// Runs a first process to its end: the command with a `numbering`, otherwise `--on-gain`.
     fn supervise(&mut self, task: &Task, numbering: Option<Numbering>) -> io::Result<u8> {
-        let (far, near) = io::pipe()?;
+        let (reader, first_pipe) = io::pipe()?;
         let reports = self.reports.try_clone()?;
         let mut command = stage::command("first");
-        command.arg(inherit(&far)?).arg(inherit(&reports)?);
+        command.arg(inherit(&reader)?).arg(inherit(&reports)?);
         match numbering {
             Some(numbering) => command.args(numbering.words()),
             None => command.arg("--hook"),
         };
         let mut first = command.args(task.words()?).spawn()?;
-        drop((far, reports));
-        while !self.step(Some(&near))? {}
+        drop((reader, reports));
+        while !self.step(Some(&first_pipe))? {}
         // In a namespace this waits for all that was in it.
         Ok(code(first.wait()?))
     }
 
-    /// Handles the next event. Returns whether the first process, at the other end of `near`, has
+    /// Handles the next event. Returns whether the first process, at the other end of `first_pipe`, has
     /// ended.
-    fn step(&mut self, near: Option<&PipeWriter>) -> io::Result<bool> {
-        let left = (!self.is_over).then(|| self.deadline.stop.saturating_sub(now()));
-        let woken = wait(self.orders.as_ref(), near, left)?;
-        if woken.has_ended {
+    fn step(&mut self, first_pipe: Option<&PipeWriter>) -> io::Result<bool> {
+        let remaining = (!self.ignores_renewals).then(|| self.deadline.stop.saturating_sub(now()));
+        let ready = wait(self.orders.as_ref(), first_pipe, remaining)?;
+        if ready.has_ended {
             return Ok(true);
         }
         // A renewal that is read from now on has come too late.
-        if !self.is_over && now() >= self.deadline.stop {
+        if !self.ignores_renewals && now() >= self.deadline.stop {
             report(&self.reports, LATE);
-            self.end(near);
+            self.end(first_pipe);
         }
-        let Some(orders) = self.orders.as_mut().filter(|_| woken.has_order) else {
+        let Some(orders) = self.orders.as_mut().filter(|_| ready.has_order) else {
             return Ok(false);
         };
         match read(orders)? {
-            Some(Order::Renew(_)) if self.is_over => {}
-            Some(Order::Renew(later)) => {
-                self.timer.arm(later.kill)?;
-                self.deadline = later;
+            Some(Order::Renew(_)) if self.ignores_renewals => {}
+            Some(Order::Renew(renewed)) => {
+                self.timer.arm(renewed.kill)?;
+                self.deadline = renewed;
             }
             Some(Order::PassOn(signal)) => {
                 let named = Signal::try_from(i32::from(signal));
                 self.is_ending |= !matches!(named, Ok(Signal::SIGUSR1 | Signal::SIGUSR2));
-                tell(near, signal);
+                send_order(first_pipe, signal);
             }
-            Some(Order::End) => self.end(near),
+            Some(Order::End) => self.end(first_pipe),
             // Without `hold` nobody renews the lock.
             None => {
                 self.orders = None;
-                self.end(near);
+                self.end(first_pipe);
             }
         }
         Ok(false)
     }
 
-    fn end(&mut self, near: Option<&PipeWriter>) {
+    fn end(&mut self, first_pipe: Option<&PipeWriter>) {
         self.is_ending = true;
-        if !mem::replace(&mut self.is_over, true) {
-            tell(near, first::END);
+        if !mem::replace(&mut self.ignores_renewals, true) {
+            send_order(first_pipe, first::END);
         }
     }
 }
@@ -159,7 +161,7 @@ enum Order {
 }
 
 /// The events that ended a wait.
-struct Woken {
+struct Readiness {
     has_order: bool,
     /// The first process has ended.
     has_ended: bool,
@@ -168,29 +170,31 @@ struct Woken {
 /// Waits for an order, for the end of the first process, or for this long.
 fn wait(
     orders: Option<&File>,
-    near: Option<&PipeWriter>,
-    left: Option<Duration>,
-) -> io::Result<Woken> {
+    first_pipe: Option<&PipeWriter>,
+    remaining: Option<Duration>,
+) -> io::Result<Readiness> {
     // Rounded up, so that the deadline has passed on waking.
-    let millis = |left: Duration| i32::try_from(left.as_millis() + 1).unwrap_or(i32::MAX);
-    let timeout = left.map_or(PollTimeout::NONE, |left| {
-        PollTimeout::try_from(millis(left)).unwrap_or(PollTimeout::MAX)
+    let millis = |remaining: Duration| i32::try_from(remaining.as_millis() + 1).unwrap_or(i32::MAX);
+    let timeout = remaining.map_or(PollTimeout::NONE, |remaining| {
+        PollTimeout::try_from(millis(remaining)).unwrap_or(PollTimeout::MAX)
     });
     // Without flags, only a closed other end is an event.
-    let mut ends = Vec::from_iter(near.map(|near| PollFd::new(near.as_fd(), PollFlags::empty())));
-    let orders_at = ends.len();
-    ends.extend(orders.map(|orders| PollFd::new(orders.as_fd(), PollFlags::POLLIN)));
-    match poll(&mut ends, timeout) {
+    let mut fds = Vec::from_iter(
+        first_pipe.map(|first_pipe| PollFd::new(first_pipe.as_fd(), PollFlags::empty())),
+    );
+    let orders_at = fds.len();
+    fds.extend(orders.map(|orders| PollFd::new(orders.as_fd(), PollFlags::POLLIN)));
+    match poll(&mut fds, timeout) {
         Ok(_) | Err(Errno::EINTR) => {}
         Err(error) => return Err(error.into()),
     }
-    let is_woken = |place: usize| ends.get(place).and_then(PollFd::any).unwrap_or(false);
-    Ok(Woken { has_order: is_woken(orders_at), has_ended: near.is_some() && is_woken(0) })
+    let is_ready = |position: usize| fds.get(position).and_then(PollFd::any).unwrap_or(false);
+    Ok(Readiness { has_order: is_ready(orders_at), has_ended: first_pipe.is_some() && is_ready(0) })
 }
 
-/// Tells the first process. If it has ended, that is seen at once.
-fn tell(near: Option<&PipeWriter>, word: u8) {
-    let _told = near.map(|mut near| near.write_all(&[word]));
+/// Sends an order to the first process. If that has ended, the next wait notices.
+fn send_order(first_pipe: Option<&PipeWriter>, order: u8) {
+    let _sent = first_pipe.map(|mut first_pipe| first_pipe.write_all(&[order]));
 }
 
 /// The next order; `None` when `hold` has ended.
@@ -213,4 +217,4 @@ fn read(orders: &mut File) -> io::Result<Option<Order>> {
 }
 
 /// The status when a stop came before the command started, as if SIGTERM had ended it.
-const ENDED_BEFORE: u8 = 143;
+const STOPPED_BEFORE_START: u8 = 143;

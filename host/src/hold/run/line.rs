@@ -10,7 +10,9 @@ use coracle_store::lock::{DEFAULT_HOLD, Held, LockOptions, LockStatus, Place, no
 use coracle_store::{Client, StoreError};
 use signal_hook::consts::SIGHUP;
 
-use super::{End, HAS_ENDED, HUNG, Hold, LOOK, LOST, deadline, is_message, lost};
+use super::{
+    End, HAS_ENDED, HUNG, Hold, LOST, POLL_INTERVAL, deadline, describe_loss, is_for_command,
+};
 use crate::hold::outage::Outage;
 use crate::hold::{HoldArguments, copies};
 use crate::text::commands::{printable, refusal};
@@ -18,13 +20,13 @@ use crate::text::commands::{printable, refusal};
 impl Hold<'_> {
     /// Waits until the lock is held.
     pub(super) fn wait(&mut self, mut client: Client) -> Result<(Arc<Place>, Held), End> {
-        self.catch_up();
-        let begun = Instant::now();
-        let place = Arc::new(self.stand_in_line(&mut client, begun)?);
+        self.run_missed_cleanup();
+        let started = Instant::now();
+        let place = Arc::new(self.stand_in_line(&mut client, started)?);
         self.pulse.beat();
         let watched = self.pulse.watch(Arc::downgrade(&place), self.arguments.ttl);
-        watched.map_err(|error| End::Because(format!("error: no thread: {error}"), 1))?;
-        let held = self.wait_in_line(&place, client, begun);
+        watched.map_err(|error| End::Failed(format!("error: no thread: {error}"), 1))?;
+        let held = self.wait_in_line(&place, client, started);
         // Leaving the queue is slow without an answer, and a signal need not wait for it.
         HAS_ENDED.store(held.is_err(), Ordering::Relaxed);
         Ok((place, held?))
@@ -34,15 +36,15 @@ impl Hold<'_> {
         &mut self,
         place: &Place,
         mut client: Client,
-        begun: Instant,
+        started: Instant,
     ) -> Result<Held, End> {
         let (mut is_silent, mut held_since) = (false, None);
         let (mut outage, mut obstacle) = (Outage::default(), None);
         loop {
-            self.check(begun, if is_silent { Some(SILENT) } else { obstacle.as_deref() })?;
-            let news = place.next(LOOK * 5);
-            let is_clean = self.catch_up();
-            if mem::replace(&mut is_silent, place.silence() > SILENCE) != is_silent {
+            self.check(started, if is_silent { Some(SILENT) } else { obstacle.as_deref() })?;
+            let update = place.next(POLL_INTERVAL * 5);
+            let is_clean = self.run_missed_cleanup();
+            if mem::replace(&mut is_silent, place.silence() > SILENCE_WARNING) != is_silent {
                 self.say(if is_silent {
                     "the cluster does not answer; still waiting"
                 } else {
@@ -60,73 +62,73 @@ impl Hold<'_> {
                     self.say("waiting for the --on-loss of an earlier holder on this machine");
                 }
                 let waited = held_since.get_or_insert_with(Instant::now).elapsed();
-                let longest = self.task.hook_timeout.saturating_add(self.task.on_loss_retry);
+                let limit = self.task.hook_timeout.saturating_add(self.task.on_loss_retry);
                 // If it is late already, the next renewal will do.
-                if (is_clean || waited > longest) && now() < deadline(&held).stop {
+                if (is_clean || waited > limit) && now() < deadline(&held).stop {
                     return Ok(held);
                 }
             }
-            if let Some(news) = &news {
+            if let Some(update) = &update {
                 obstacle =
-                    if let LockStatus::Refused(why) = news { Some(refusal(*why)) } else { None };
+                    if let LockStatus::Refused(why) = update { Some(refusal(*why)) } else { None };
             }
-            match news {
+            match update {
                 None | Some(LockStatus::Held(_) | LockStatus::Coming) => {}
                 Some(LockStatus::Waiting { ahead }) => {
                     let holder = self.holder(&mut client);
                     if self.arguments.is_try {
-                        return Err(End::Because(format!("not free: {holder}"), NOT_FREE));
+                        return Err(End::Failed(format!("not free: {holder}"), NOT_FREE));
                     }
                     self.say(&format!("waiting behind {ahead}: {holder}"));
                 }
-                Some(LockStatus::Closed { longest }) => self.say(&format!(
+                Some(LockStatus::Closed { longest: limit }) => self.say(&format!(
                     "waiting for {} s: a cluster that was just formed knows of no earlier holder",
-                    longest.as_secs() + 1
+                    limit.as_secs() + 1
                 )),
                 Some(LockStatus::Refused(why)) => {
                     self.say(&format!("no place in line: {}; still trying", refusal(why)));
                 }
                 Some(LockStatus::Lost(why)) => {
-                    return Err(End::Because(lost(why).to_owned(), LOST));
+                    return Err(End::Failed(describe_loss(why).to_owned(), LOST));
                 }
-                Some(LockStatus::Left) => return Err(End::Because(HUNG.to_owned(), LOST)),
+                Some(LockStatus::Left) => return Err(End::Failed(HUNG.to_owned(), LOST)),
             }
         }
     }
 
     /// Takes a place in line, once the cluster answers.
-    fn stand_in_line(&mut self, client: &mut Client, begun: Instant) -> Result<Place, End> {
-        let wish = LockOptions::new().span(self.arguments.ttl);
-        let wish = match &self.arguments.who {
-            Some(who) => wish.who(who),
-            None => wish,
+    fn stand_in_line(&mut self, client: &mut Client, started: Instant) -> Result<Place, End> {
+        let options = LockOptions::new().span(self.arguments.ttl);
+        let options = match &self.arguments.who {
+            Some(who) => options.who(who),
+            None => options,
         };
-        let (mut is_told, mut is_checked) = (false, false);
+        let (mut is_reported, mut is_checked) = (false, false);
         let mut outage = Outage::default();
         loop {
-            client.session().limit(SILENCE);
-            let place = match client.stand_in_line(self.name, &wish) {
+            client.session().limit(SILENCE_WARNING);
+            let place = match client.stand_in_line(self.name, &options) {
                 Ok(place) => Ok(place),
                 Err(StoreError::Failure(failure)) if failure.reason() != Reason::OtherService => {
                     let failure = failure.why();
-                    if !mem::replace(&mut is_told, true) {
+                    if !mem::replace(&mut is_reported, true) {
                         self.say(&format!("{failure}; still trying"));
                     }
                     Err(failure)
                 }
-                Err(why) => return Err(End::Because(format!("error: {why}"), 1)),
+                Err(why) => return Err(End::Failed(format!("error: {why}"), 1)),
             };
             is_checked = is_checked || self.check_copies(client);
             let failure = match place {
                 Ok(place) => return Ok(place),
                 Err(failure) => failure,
             };
-            self.catch_up();
-            let again = Instant::now() + AGAIN;
-            while Instant::now() < again {
+            self.run_missed_cleanup();
+            let retry_at = Instant::now() + RETRY_INTERVAL;
+            while Instant::now() < retry_at {
                 self.explain(&mut outage, client);
-                self.check(begun, Some(&failure))?;
-                thread::sleep(LOOK);
+                self.check(started, Some(&failure))?;
+                thread::sleep(POLL_INTERVAL);
             }
         }
     }
@@ -151,29 +153,29 @@ impl Hold<'_> {
 
     /// Ends the wait at a signal or a timeout. The `obstacle` is what keeps any machine from
     /// getting the lock, if known.
-    fn check(&mut self, begun: Instant, obstacle: Option<&str>) -> Result<(), End> {
-        self.show_life();
-        for signal in self.signals.try_iter().filter(|signal| !is_message(*signal)) {
+    fn check(&mut self, started: Instant, obstacle: Option<&str>) -> Result<(), End> {
+        self.heartbeat();
+        for signal in self.signals.try_iter().filter(|signal| !is_for_command(*signal)) {
             if signal != SIGHUP || self.has_terminal {
                 return Err(End::Signal(signal));
             }
             self.say("ignoring SIGHUP: there is no command to reload; still waiting");
         }
         let HoldArguments { wait, is_try, .. } = self.arguments;
-        let longest = wait.or(is_try.then_some(self.arguments.ttl.max(DEFAULT_HOLD) + MORE_TO_TRY));
-        if longest.is_some_and(|longest| begun.elapsed() >= longest) {
+        let limit = wait.or(is_try.then_some(self.arguments.ttl.max(DEFAULT_HOLD) + TRY_MARGIN));
+        if limit.is_some_and(|limit| started.elapsed() >= limit) {
             let why = obstacle.map(|why| format!(": {why}")).unwrap_or_default();
             // Had another machine held the lock, `--try` would have ended at once.
             let (prefix, status) = if *is_try { ("error: ", 1) } else { ("", NOT_FREE) };
             let text = format!("{prefix}not held in time{why}; nothing happened");
-            return Err(End::Because(text, status));
+            return Err(End::Failed(text, status));
         }
         Ok(())
     }
 
     /// Describes the current holder.
     fn holder(&self, client: &mut Client) -> String {
-        client.session().limit(AGAIN);
+        client.session().limit(RETRY_INTERVAL);
         let line = client.lines(Some(self.name)).ok().and_then(|lines| lines.into_iter().next());
         let holder = line.and_then(|line| line.places.into_iter().next());
         holder.map_or_else(
@@ -185,10 +187,10 @@ impl Hold<'_> {
 
 const SILENT: &str = "the cluster does not answer";
 /// The pause between attempts to reach the cluster.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// After this time without an answer the user is told.
-const SILENCE: Duration = Duration::from_secs(3);
+const SILENCE_WARNING: Duration = Duration::from_secs(3);
 /// How long `--try` waits beyond the time in which a new cluster grants no lock.
-const MORE_TO_TRY: Duration = Duration::from_secs(5);
+const TRY_MARGIN: Duration = Duration::from_secs(5);
 /// The same status as for an unmet condition in `coracle client`.
 const NOT_FREE: u8 = 5;
