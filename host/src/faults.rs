@@ -38,17 +38,17 @@ pub use report::read_report;
 pub struct SharedFaults {
     faults: Arc<Mutex<Faults>>,
     /// Whether the controlling process wants the [`Counts`].
-    are_counted: bool,
+    reports_counts: bool,
     /// Observes datagrams while reporting is on.
     #[cfg(feature = "http")]
     pub tap: coracle_http::internal::Tap,
 }
 
 impl SharedFaults {
-    fn new(faults: Faults, are_counted: bool) -> Self {
+    fn new(faults: Faults, reports_counts: bool) -> Self {
         Self {
             faults: Arc::new(Mutex::new(faults)),
-            are_counted,
+            reports_counts,
             #[cfg(feature = "http")]
             tap: coracle_http::internal::Tap::default(),
         }
@@ -68,7 +68,7 @@ impl Filter for SharedFaults {
     }
 
     fn next_due(&mut self, way: Way, now: Ticks) -> Option<(SocketAddr, Vec<u8>)> {
-        self.get().next_due(way, now).map(|held| (held.other, held.datagram))
+        self.get().next_due(way, now).map(|delayed| (delayed.other, delayed.datagram))
     }
 
     fn deadline(&self) -> Option<Ticks> {
@@ -82,8 +82,8 @@ pub struct Faults {
     clients: Link,
     pace: Pace,
     random: ChaCha8Rng,
-    incoming: BinaryHeap<Held>,
-    outgoing: BinaryHeap<Held>,
+    incoming: BinaryHeap<Delayed>,
+    outgoing: BinaryHeap<Delayed>,
     /// The sequence number of the next held datagram.
     number: u64,
     counts: Counts,
@@ -98,7 +98,7 @@ pub struct Peer {
 
 /// A delayed datagram.
 #[derive(Debug, PartialEq, Eq)]
-struct Held {
+struct Delayed {
     due: Ticks,
     /// Preserves arrival order among datagrams that are due together.
     number: u64,
@@ -147,14 +147,14 @@ impl Faults {
     /// # Errors
     /// If an order names an unknown peer. No order is applied then.
     pub fn apply(&mut self, orders: &[Order]) -> Result<(), OrderError> {
-        let mut met = Vec::new();
+        let mut added = Vec::new();
         for order in orders {
             if let Order::Meet(id, _) = order {
-                met.push(*id);
+                added.push(*id);
             }
             if let Order::Set { targets: Targets::Nodes(ids), .. } = order {
                 let is_known = |id: NodeId| self.peers.iter().any(|(peer, _)| peer.id == id);
-                let is_unknown = |id: &&NodeId| !is_known(**id) && !met.contains(*id);
+                let is_unknown = |id: &&NodeId| !is_known(**id) && !added.contains(*id);
                 if let Some(id) = ids.iter().find(is_unknown) {
                     return Err(OrderError::NoPeer(*id));
                 }
@@ -180,11 +180,11 @@ impl Faults {
     }
 
     /// Adds or moves a peer, replacing any other peer at its address.
-    fn meet(&mut self, met: Peer) {
-        self.peers.retain(|(peer, _)| peer.address != met.address || peer.id == met.id);
-        match self.peers.iter_mut().find(|(peer, _)| peer.id == met.id) {
-            Some((peer, _)) => peer.address = met.address,
-            None => self.peers.push((met, Link::default())),
+    fn meet(&mut self, new: Peer) {
+        self.peers.retain(|(peer, _)| peer.address != new.address || peer.id == new.id);
+        match self.peers.iter_mut().find(|(peer, _)| peer.id == new.id) {
+            Some((peer, _)) => peer.address = new.address,
+            None => self.peers.push((new, Link::default())),
         }
     }
 
@@ -193,12 +193,12 @@ impl Faults {
             return self.clients.set(fault, way);
         }
         for (peer, link) in &mut self.peers {
-            let is_meant = match targets {
+            let is_target = match targets {
                 Targets::Peers => true,
                 Targets::Nodes(ids) => ids.contains(&peer.id),
                 Targets::Clients => false,
             };
-            if is_meant {
+            if is_target {
                 link.set(fault, way);
             }
         }
@@ -222,10 +222,10 @@ impl Faults {
         let travel = if is_from_peer { self.pace.travel_time() } else { Ticks(0) };
         if self.happens(rule.duplicate) {
             self.count(way, other, |counts| &mut counts.duplicated);
-            let due = now.plus(self.span(rule.delay)).plus(travel);
+            let due = now.plus(self.random_delay(rule.delay)).plus(travel);
             self.hold(way, other, datagram, due);
         }
-        let delay = self.span(rule.delay).plus(travel);
+        let delay = self.random_delay(rule.delay).plus(travel);
         if delay > Ticks(0) {
             self.hold(way, other, datagram, now.plus(delay));
         }
@@ -233,16 +233,16 @@ impl Faults {
     }
 
     /// Removes the next held datagram that is due, dropping those whose link has since been cut.
-    fn next_due(&mut self, way: Way, now: Ticks) -> Option<Held> {
+    fn next_due(&mut self, way: Way, now: Ticks) -> Option<Delayed> {
         loop {
-            let held = match way {
+            let delayed = match way {
                 Way::In => &mut self.incoming,
                 Way::Out => &mut self.outgoing,
             };
-            if held.peek()?.due > now {
+            if delayed.peek()?.due > now {
                 return None;
             }
-            let next = held.pop()?;
+            let next = delayed.pop()?;
             if !self.rule(way, next.other).is_cut {
                 return Some(next);
             }
@@ -253,7 +253,7 @@ impl Faults {
     /// When the next held datagram is due.
     pub fn deadline(&self) -> Option<Ticks> {
         let heaps = [&self.incoming, &self.outgoing];
-        heaps.into_iter().filter_map(|held| Some(held.peek()?.due)).min()
+        heaps.into_iter().filter_map(|delayed| Some(delayed.peek()?.due)).min()
     }
 
     fn rule(&self, way: Way, other: SocketAddr) -> &Rule {
@@ -281,23 +281,23 @@ impl Faults {
         !probability.is_zero() && probability.covers(self.random.next_u32())
     }
 
-    fn span(&mut self, delay: Delay) -> Ticks {
+    fn random_delay(&mut self, delay: Delay) -> Ticks {
         let [shortest, longest] = [delay.shortest, delay.longest].map(duration::micros);
         let choices = longest.saturating_sub(shortest).saturating_add(1);
-        let more = if choices == 1 { 0 } else { self.random.next_u64() % choices };
-        Ticks(shortest.saturating_add(more))
+        let jitter = if choices == 1 { 0 } else { self.random.next_u64() % choices };
+        Ticks(shortest.saturating_add(jitter))
     }
 
     fn hold(&mut self, way: Way, other: SocketAddr, datagram: &[u8], due: Ticks) {
-        let held = match way {
+        let delayed = match way {
             Way::In => &mut self.incoming,
             Way::Out => &mut self.outgoing,
         };
         // A full queue drops new datagrams, as a router's would.
-        if held.len() < MAX_HELD {
+        if delayed.len() < MAX_DELAYED {
             let number = self.number;
             self.number = self.number.wrapping_add(1);
-            held.push(Held { due, number, other, datagram: datagram.to_vec() });
+            delayed.push(Delayed { due, number, other, datagram: datagram.to_vec() });
         } else {
             self.count(way, other, |counts| &mut counts.lost);
         }
@@ -330,20 +330,20 @@ impl Rule {
 }
 
 /// Reversed, so that the heap yields the earliest datagram first.
-impl Ord for Held {
+impl Ord for Delayed {
     fn cmp(&self, other: &Self) -> Ordering {
         (other.due, other.number).cmp(&(self.due, self.number))
     }
 }
 
-impl PartialOrd for Held {
+impl PartialOrd for Delayed {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
 /// The capacity of each direction's queue.
-const MAX_HELD: usize = 4096;
+const MAX_DELAYED: usize = 4096;
 
 #[cfg(test)]
 mod tests;

@@ -49,45 +49,45 @@ pub fn run(arguments: &BrokerArguments) -> io::Result<()> {
     let parent = parent_id();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let BrokerArguments { node_name: own, pub_endpoint, router_endpoint, peers, .. } =
+        let BrokerArguments { node_name: own_name, pub_endpoint, router_endpoint, peers, .. } =
             arguments;
         // Subscribe first: anything published earlier is lost.
         let mut published = SubSocket::new();
-        let subscribed = published.subscribe(own).await;
-        at(pub_endpoint, subscribed.and(published.connect(pub_endpoint).await))?;
+        let subscribed = published.subscribe(own_name).await;
+        with_endpoint(pub_endpoint, subscribed.and(published.connect(pub_endpoint).await))?;
         let mut dealer = DealerSocket::new();
-        at(router_endpoint, dealer.connect(router_endpoint).await)?;
+        with_endpoint(router_endpoint, dealer.connect(router_endpoint).await)?;
         let (sender, mut acknowledged) = dealer.split();
         let (outgoing, to_send) = channel(QUEUE_CAPACITY);
-        let (relay, arrivals) = Relay::new(own, peers, outgoing.clone())?;
-        let (end, mut is_to_end) = channel(1);
+        let (relay, arrivals) = Relay::new(own_name, peers, outgoing.clone())?;
+        let (end, mut shutdown) = channel(1);
         // A second signal finds the shutdown already in progress.
         let end = move || {
-            let _is_told = end.try_send(());
+            let _sent = end.try_send(());
         };
         signals::install(end, || ())?;
         // The broker learns of a node from its hello response, and fails on any earlier datagram.
         tokio::select! {
-            result = greeted(own, &mut published) => at(pub_endpoint, result)?,
-            _signalled = is_to_end.recv() => return Ok(()),
-            () = ended(parent) => return Ok(()),
+            result = await_hello(own_name, &mut published) => with_endpoint(pub_endpoint, result)?,
+            _signalled = shutdown.recv() => return Ok(()),
+            () = await_parent_exit(parent) => return Ok(()),
         }
-        let _is_first = outgoing.try_send(hello_response(own));
+        let _sent = outgoing.try_send(hello_response(own_name));
         let node = Node::start(relay, arrivals, outgoing)?;
         let result = tokio::select! {
-            result = listen(own, &mut published, &node) => at(pub_endpoint, result),
-            result = send(to_send, sender) => at(router_endpoint, result),
+            result = listen(own_name, &mut published, &node) => with_endpoint(pub_endpoint, result),
+            result = send(to_send, sender) => with_endpoint(router_endpoint, result),
             // The acknowledgements carry no new information.
-            result = async { loop { acknowledged.recv().await?; } } => at(router_endpoint, result),
-            _signalled = is_to_end.recv() => Ok(()),
-            () = ended(parent) => Ok(()),
+            result = async { loop { acknowledged.recv().await?; } } => with_endpoint(router_endpoint, result),
+            _signalled = shutdown.recv() => Ok(()),
+            () = await_parent_exit(parent) => Ok(()),
             () = node.ended() => Ok(()),
         };
         node.end().and(result)
     })
 }
 
-fn at<T>(endpoint: &str, result: ZmqResult<T>) -> io::Result<T> {
+fn with_endpoint<T>(endpoint: &str, result: ZmqResult<T>) -> io::Result<T> {
     result.map_err(|error| io::Error::other(format!("the broker at {endpoint}: {error}")))
 }
 
@@ -109,35 +109,35 @@ enum Message {
 }
 
 /// Waits for the broker's hello.
-async fn greeted(own: &str, published: &mut SubSocket) -> ZmqResult<()> {
-    while !matches!(next(own, published).await?, Message::Hello) {}
+async fn await_hello(own_name: &str, published: &mut SubSocket) -> ZmqResult<()> {
+    while !matches!(next(own_name, published).await?, Message::Hello) {}
     Ok(())
 }
 
-fn hello_response(own: &str) -> Value {
-    json!({ "type": "helloResponse", "source": own })
+fn hello_response(own_name: &str) -> Value {
+    json!({ "type": "helloResponse", "source": own_name })
 }
 
 /// Handles the broker's messages.
-async fn listen(own: &str, published: &mut SubSocket, node: &Node) -> ZmqResult<()> {
+async fn listen(own_name: &str, published: &mut SubSocket, node: &Node) -> ZmqResult<()> {
     loop {
-        match next(own, published).await? {
-            Message::Hello => node.say(hello_response(own)).await,
+        match next(own_name, published).await? {
+            Message::Hello => node.reply(hello_response(own_name)).await,
             Message::Get { id, key } => node.get(id, key),
             Message::Set { id, key, value } => node.set(id, key, value),
-            Message::Raft { source, data } => node.arrive(&source, &data),
+            Message::Raft { source, data } => node.deliver(&source, &data),
             Message::Other => {}
         }
     }
 }
 
 /// Receives the next message addressed to this node.
-async fn next(own: &str, published: &mut SubSocket) -> ZmqResult<Message> {
+async fn next(own_name: &str, published: &mut SubSocket) -> ZmqResult<Message> {
     loop {
         let frames = published.recv().await?.into_vec();
         // Subscriptions match by prefix, so other nodes' messages arrive too.
         let [name, .., text] = frames.as_slice() else { continue };
-        if name != own.as_bytes() {
+        if name != own_name.as_bytes() {
             continue;
         }
         match serde_json::from_slice(text) {
@@ -148,7 +148,7 @@ async fn next(own: &str, published: &mut SubSocket) -> ZmqResult<Message> {
 }
 
 /// Waits for the parent process to exit.
-async fn ended(parent: u32) {
+async fn await_parent_exit(parent: u32) {
     while parent_id() == parent {
         tokio::time::sleep(POLL_INTERVAL).await;
     }

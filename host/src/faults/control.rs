@@ -74,11 +74,11 @@ impl Control {
             match line {
                 Line::End => return Ok(ControlFlow::Break(())),
                 Line::Unreadable(why) => {
-                    answer(&format!("{NOT_FOLLOWED}{why}; nothing has changed"))?;
+                    answer(&format!("{REJECTED}{why}; nothing has changed"))?;
                 }
-                Line::Text(line) => match self.obey(&line, steps) {
+                Line::Text(line) => match self.apply_line(&line, steps) {
                     Ok(reply) => answer(&reply)?,
-                    Err(why) => answer(&format!("{NOT_FOLLOWED}{why}; nothing has changed"))?,
+                    Err(why) => answer(&format!("{REJECTED}{why}; nothing has changed"))?,
                 },
             }
         }
@@ -104,7 +104,7 @@ impl Control {
 
     /// Prints after every round, since the node may be killed at any time.
     fn print_counts(&mut self) -> io::Result<()> {
-        if !self.faults.are_counted {
+        if !self.faults.reports_counts {
             return Ok(());
         }
         let counts = self.faults.get().counts;
@@ -115,7 +115,7 @@ impl Control {
     }
 
     /// Applies a line of orders, and returns the reply.
-    fn obey<M: ThreadMachine>(
+    fn apply_line<M: ThreadMachine>(
         &mut self,
         line: &str,
         steps: &mut Steps<M>,
@@ -137,13 +137,13 @@ impl Control {
                 }
                 // Not logged, since a command may hold a secret.
                 Order::Propose(command) => {
-                    return Ok(format!("{}\n{FOLLOWED}{line}", propose(steps, &command)?));
+                    return Ok(format!("{}\n{APPLIED}{line}", propose(steps, &command)?));
                 }
                 Order::Heal | Order::Meet(..) | Order::Set { .. } => {}
             }
         }
         info!("following the order: {line}");
-        Ok(format!("{FOLLOWED}{line}"))
+        Ok(format!("{APPLIED}{line}"))
     }
 }
 
@@ -229,14 +229,14 @@ impl<'a> NodeReply<'a> {
             Some(Self::Listening)
         } else if line.starts_with(IN_USE) {
             Some(Self::InUse)
-        } else if let Some(line) = line.strip_prefix(FOLLOWED) {
+        } else if let Some(line) = line.strip_prefix(APPLIED) {
             Some(Self::Applied(line))
         } else if let Some(entry) = line.strip_prefix(APPENDED) {
             let (index, term) = entry.split_once(' ')?;
             let (index, term) = (Index(index.parse().ok()?), Term(term.parse().ok()?));
             Some(Self::Appended(EntryId { term, index }))
         } else {
-            line.strip_prefix(NOT_FOLLOWED).map(Self::Rejected)
+            line.strip_prefix(REJECTED).map(Self::Rejected)
         }
     }
 }
@@ -249,7 +249,7 @@ pub(super) fn answer(line: &str) -> io::Result<()> {
 
 const LISTENING: &str = "listening on ";
 const IN_USE: &str = "in use: ";
-const FOLLOWED: &str = "ok ";
+const APPLIED: &str = "ok ";
 const APPENDED: &str = "appended ";
-const NOT_FOLLOWED: &str = "error: ";
+const REJECTED: &str = "error: ";
 const QUEUE_CAPACITY: usize = 16;

@@ -14,7 +14,7 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// The line in which a node tells the process that started it.
+    /// Formats the line that a node sends to its parent process.
     pub fn to_line(self) -> String {
         let Self { sent, lost, duplicated, cut } = self;
         format!("{PREFIX}{sent} {lost} {duplicated} {cut}")

@@ -300,7 +300,7 @@ impl FromStr for Delay {
 
     fn from_str(text: &str) -> Result<Self, OrderError> {
         let (shortest, longest) = text.split_once("..").unwrap_or((text, text));
-        let (shortest, longest) = (parse_span(shortest)?, parse_span(longest)?);
+        let (shortest, longest) = (parse_delay(shortest)?, parse_delay(longest)?);
         if shortest > longest {
             return Err(OrderError::NotADelay);
         }
@@ -308,9 +308,9 @@ impl FromStr for Delay {
     }
 }
 
-fn parse_span(text: &str) -> Result<Duration, OrderError> {
-    let span = if text == "0" { Ok(Duration::ZERO) } else { duration::parse(text) };
-    span.ok().filter(|span| *span <= MAX_DELAY).ok_or(OrderError::NotADelay)
+fn parse_delay(text: &str) -> Result<Duration, OrderError> {
+    let delay = if text == "0" { Ok(Duration::ZERO) } else { duration::parse(text) };
+    delay.ok().filter(|delay| *delay <= MAX_DELAY).ok_or(OrderError::NotADelay)
 }
 
 impl fmt::Display for Delay {

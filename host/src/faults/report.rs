@@ -10,20 +10,20 @@ use crate::text::commands;
 
 impl SharedFaults {
     /// Starts or stops reporting.
-    pub(super) fn report(&self, is_wanted: bool) {
-        if !is_wanted {
+    pub(super) fn report(&self, is_enabled: bool) {
+        if !is_enabled {
             return self.tap.close();
         }
-        let tell = |report: Report| {
+        let send = |report: Report| {
             // This fails if the parent has exited, in which case this process exits too.
-            let told = serde_json::to_string(&report)
+            let sent = serde_json::to_string(&report)
                 .map_err(Into::into)
-                .and_then(|report| answer(&format!("{SAW}{report}")));
-            if let Err(error) = told {
+                .and_then(|report| answer(&format!("{REPORT_PREFIX}{report}")));
+            if let Err(error) = sent {
                 debug!("dropped a report: {error}");
             }
         };
-        if let Err(error) = self.tap.open(tell) {
+        if let Err(error) = self.tap.open(send) {
             debug!("cannot start reporting: {error}");
         }
     }
@@ -36,7 +36,7 @@ pub fn describe(command: &[u8]) -> Option<String> {
 
 /// Parses a line of a node's output, or returns `None` if it is not a report.
 pub fn read_report(line: &str) -> Option<Report> {
-    serde_json::from_str(line.strip_prefix(SAW)?).ok()
+    serde_json::from_str(line.strip_prefix(REPORT_PREFIX)?).ok()
 }
 
-const SAW: &str = "saw ";
+const REPORT_PREFIX: &str = "saw ";

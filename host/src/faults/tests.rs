@@ -108,11 +108,11 @@ fn what_is_held_when_its_way_is_cut_is_lost() {
 #[test]
 fn more_than_can_be_held_is_lost() {
     let mut faults = faults("delay 1ms 2");
-    for _ in 0..MAX_HELD + 1 {
+    for _ in 0..MAX_DELAYED + 1 {
         assert!(!faults.admits(Way::In, address(2), b"", NOW));
     }
     let held = (0..).take_while(|_| faults.next_due(Way::In, Ticks(9000)).is_some()).count();
-    assert_eq!(held, MAX_HELD);
+    assert_eq!(held, MAX_DELAYED);
 }
 
 #[test]

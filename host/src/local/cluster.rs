@@ -55,9 +55,9 @@ pub fn start(arguments: &ClusterArguments) -> io::Result<(Cluster, NodeId)> {
     let members = cluster.nodes.members().iter();
     let addresses: Vec<SocketAddr> = members.map(|node| node.address).collect();
     let ports: Vec<String> = addresses.iter().map(|address| address.port().to_string()).collect();
-    let several = if ports.len() == 1 { "" } else { "s" };
+    let plural = if ports.len() == 1 { "" } else { "s" };
     let (count, ports) = (ports.len(), ports.join(" "));
-    print(&format_args!("starting {count} node{several} on 127.0.0.1, port{several} {ports}"))?;
+    print(&format_args!("starting {count} node{plural} on 127.0.0.1, port{plural} {ports}"))?;
     #[cfg(feature = "http")]
     cluster.open_page(arguments)?;
     let leader = cluster.wait_for_all()?;
@@ -207,9 +207,9 @@ impl Cluster {
             if let Some(leader) = common_leader(&members.map(status).collect::<Vec<_>>()) {
                 return Ok(leader);
             }
-            for place in 0..self.nodes.members().len() {
-                if let Some(status) = self.nodes.ended(place).filter(|it| !it.success()) {
-                    let id = self.nodes.members()[place].id;
+            for position in 0..self.nodes.members().len() {
+                if let Some(status) = self.nodes.ended(position).filter(|it| !it.success()) {
+                    let id = self.nodes.members()[position].id;
                     return Err(io::Error::other(format!("node {id} exited ({status})")));
                 }
             }
@@ -228,8 +228,8 @@ impl Cluster {
     fn listed_by_leader(&mut self, answers: &[lead::Answer]) -> Option<Vec<NodeId>> {
         let leads = |status: Status| status.role == RoleName::Leader;
         let (leader, _) = answers.iter().find(|(_, status)| status.is_some_and(leads))?;
-        let place = self.ids().iter().position(|id| id == leader)?;
-        let list = self.observer.members_at(place).ok()?;
+        let position = self.ids().iter().position(|id| id == leader)?;
+        let list = self.observer.members_at(position).ok()?;
         Some(list.members.iter().map(|it| it.member.id).collect())
     }
 }
@@ -269,7 +269,7 @@ fn start_nodes(arguments: &ClusterArguments, children: &Children) -> io::Result<
             Err(why) => return Err(io::Error::other(format!("a node failed to start: {why}"))),
         }
         drop((nodes, ports));
-        thread::sleep(pause_before(attempt));
+        thread::sleep(backoff(attempt));
     }
     let taken = last.map_or_default(|address| format!(" (most recently {address})"));
     Err(io::Error::other(format!(
@@ -279,7 +279,7 @@ fn start_nodes(arguments: &ClusterArguments, children: &Children) -> io::Result<
 }
 
 /// A backoff that differs between processes, so that two do not collide repeatedly.
-fn pause_before(attempt: u32) -> Duration {
+fn backoff(attempt: u32) -> Duration {
     PAUSE_STEP * (attempt + 1) * (1 + os::process::id() % 7)
 }
 
@@ -302,14 +302,14 @@ fn end_on_signal(children: Children) -> io::Result<()> {
 /// An absolute path, quoted for a shell.
 fn quoted(path: &Path) -> String {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string();
-    let is_plain = |letter: char| letter.is_alphanumeric() || PLAIN.contains(letter);
+    let is_plain = |character: char| character.is_alphanumeric() || PLAIN.contains(character);
     if path.chars().all(is_plain) { path } else { format!("'{}'", path.replace('\'', r"'\''")) }
 }
 
 /// The name by which this program was called, if it works from the current directory.
 fn program() -> String {
     let called = os::env::args_os().next().unwrap_or_default().to_string_lossy().into_owned();
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || PLAIN.contains(letter);
+    let is_plain = |character: char| character.is_ascii_alphanumeric() || PLAIN.contains(character);
     if called.is_empty() || !called.chars().all(is_plain) { "coracle".to_owned() } else { called }
 }
 

@@ -63,10 +63,10 @@ impl Prompt {
         #[cfg(feature = "http")]
         {
             // The cluster owns this closure, so a strong reference would form a cycle.
-            let known = Arc::downgrade(&interpreter);
+            let weak = Arc::downgrade(&interpreter);
             let answer = move |line: &str| {
                 let gone = || "refused: the cluster is shutting down; nothing happened".to_owned();
-                let interpreter = known.upgrade().ok_or_else(gone)?;
+                let interpreter = weak.upgrade().ok_or_else(gone)?;
                 interpreter.answer_browser(line)
             };
             lock(&interpreter.cluster).set_prompt(answer);
@@ -120,7 +120,7 @@ impl Prompt {
                             verdict.on_failed(&request);
                         }
                     }
-                    source.know(&lock(&self.interpreter.cluster).ids());
+                    source.set_node_ids(&lock(&self.interpreter.cluster).ids());
                 }
                 Err(why) => {
                     complain(format_args!("error: {why}; nothing happened"));
@@ -158,14 +158,14 @@ impl Interpreter {
     }
 
     fn answer(&self, request: Request, line: &str) -> Result<String, String> {
-        let needs_time = match &request {
+        let needs_running_clocks = match &request {
             Request::Act(action) => !action.is_fault(),
             Request::Now(_) | Request::On { .. } => false,
             _ => true,
         };
         self.run(request, line).map_err(|why| {
             // A client cannot tell stopped clocks from a fault.
-            if needs_time && lock(&self.cluster).is_frozen() {
+            if needs_running_clocks && lock(&self.cluster).is_frozen() {
                 format!("{why}; the pace is frozen, so no datagram arrives")
             } else {
                 why
@@ -219,12 +219,12 @@ impl Interpreter {
             Some(clients) => clients,
             None => {
                 let writer = match &*slot {
-                    Some(former) => former.writer.with_servers(&servers),
+                    Some(previous) => previous.writer.with_servers(&servers),
                     None => key::session(&servers),
                 };
                 let writer = writer.map_err(no_socket)?;
                 let reader = key::session(&servers).map_err(no_socket)?;
-                let last = slot.take().and_then(|former| former.last);
+                let last = slot.take().and_then(|previous| previous.last);
                 Clients { generation, writer, reader, last }
             }
         };
@@ -270,10 +270,11 @@ impl Clients {
 
 /// Explains these commands. The list of all commands ends with `notes`.
 fn help(forms: &[&Form], is_shown: fn(&Form) -> bool, notes: &[&str]) -> String {
-    let lines = forms.iter().filter(|form| is_shown(form)).map(|Form { verb, operands, does }| {
-        let form = format!("{verb} {operands}");
-        format!("{form:<20}  {does}")
-    });
+    let lines =
+        forms.iter().filter(|form| is_shown(form)).map(|Form { verb, operands, description }| {
+            let form = format!("{verb} {operands}");
+            format!("{form:<20}  {description}")
+        });
     let notes = notes.iter().filter(|_| forms.len() == FORMS.len()).map(ToString::to_string);
     lines.chain(notes).collect::<Vec<_>>().join("\n")
 }

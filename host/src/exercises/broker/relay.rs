@@ -18,7 +18,7 @@ use crate::local::cluster::in_order;
 pub struct Relay {
     /// All node names. A name's position, counted from 1, is its id and its port.
     names: Vec<String>,
-    own: String,
+    own_name: String,
     contacts: Vec<Contact>,
     outgoing: Sender<Value>,
     arriving: mpsc::Receiver<(SocketAddr, Vec<u8>)>,
@@ -33,7 +33,7 @@ pub struct Arrivals {
 /// Traffic state for one other node.
 #[derive(Clone, Default)]
 struct Contact {
-    heard: Option<Ticks>,
+    last_heard: Option<Ticks>,
     sent: Option<Ticks>,
 }
 
@@ -43,17 +43,17 @@ impl Relay {
     /// # Errors
     /// If a name is repeated, or there are too many.
     pub fn new(
-        own: &str,
+        own_name: &str,
         peers: &[String],
         outgoing: Sender<Value>,
     ) -> io::Result<(Self, Arrivals)> {
-        let mut names: Vec<String> = [own].into_iter().map(str::to_owned).collect();
+        let mut names: Vec<String> = [own_name].into_iter().map(str::to_owned).collect();
         names.extend(peers.iter().filter(|name| !name.is_empty()).cloned());
         // All nodes must derive the same ids, whatever order they were given the names in.
         names.sort_unstable();
         let names = in_order(names);
-        if let Some([twice, _]) = names.array_windows().find(|[one, other]| one == other) {
-            return Err(io::Error::other(format!("two nodes have the name {twice}")));
+        if let Some([duplicate, _]) = names.array_windows().find(|[one, other]| one == other) {
+            return Err(io::Error::other(format!("two nodes have the name {duplicate}")));
         }
         if names.len() > MAX_NODES {
             return Err(io::Error::other(format!("a cluster has at most {MAX_NODES} nodes")));
@@ -61,25 +61,25 @@ impl Relay {
         let (sender, arriving) = mpsc::sync_channel(QUEUE_CAPACITY);
         let arrivals = Arrivals { names: names.clone(), arriving: sender };
         let contacts = vec![Contact::default(); names.len()];
-        Ok((Self { names, own: own.to_owned(), contacts, outgoing, arriving }, arrivals))
+        Ok((Self { names, own_name: own_name.to_owned(), contacts, outgoing, arriving }, arrivals))
     }
 
     /// The nodes by id.
     pub fn roster(&self) -> Roster {
         let ports = (1..).zip(&self.names);
-        let (own, others): (Vec<(u16, _)>, Vec<(u16, _)>) =
-            ports.partition(|(_, name)| **name == self.own);
+        let (own_name, others): (Vec<(u16, _)>, Vec<(u16, _)>) =
+            ports.partition(|(_, name)| **name == self.own_name);
         let others: Vec<u16> = others.into_iter().map(|(port, _)| port).collect();
-        Roster::of_ports(own.first().map_or(0, |(port, _)| *port), &others)
+        Roster::of_ports(own_name.first().map_or(0, |(port, _)| *port), &others)
     }
 }
 
 impl Filter for Relay {
     fn admits(&mut self, way: Way, other: SocketAddr, datagram: &[u8], now: Ticks) -> bool {
         if way == Way::Out
-            && let Some(place) = place(other)
+            && let Some(position) = position(other)
         {
-            self.send(place, datagram, now);
+            self.send(position, datagram, now);
         }
         false
     }
@@ -89,8 +89,8 @@ impl Filter for Relay {
             return None;
         }
         let (from, datagram) = self.arriving.try_recv().ok()?;
-        if let Some(contact) = place(from).and_then(|place| self.contacts.get_mut(place)) {
-            contact.heard = Some(now);
+        if let Some(contact) = position(from).and_then(|position| self.contacts.get_mut(position)) {
+            contact.last_heard = Some(now);
         }
         Some((from, datagram))
     }
@@ -101,13 +101,12 @@ impl Filter for Relay {
 }
 
 impl Relay {
-    fn send(&mut self, place: usize, datagram: &[u8], now: Ticks) {
-        let contact = self.contacts.get_mut(place).filter(|contact| contact.should_send(now));
-        if let (Some(name), Some(contact)) = (self.names.get(place), contact) {
+    fn send(&mut self, position: usize, datagram: &[u8], now: Ticks) {
+        let contact = self.contacts.get_mut(position).filter(|contact| contact.should_send(now));
+        if let (Some(name), Some(contact)) = (self.names.get(position), contact) {
             contact.sent = Some(now);
             let data = BASE64.encode(datagram);
-            let message =
-                json!({ "type": "raft", "source": self.own, "destination": name, "data": data });
+            let message = json!({ "type": "raft", "source": self.own_name, "destination": name, "data": data });
             // A slow broker drops datagrams, like any network.
             let _lost = self.outgoing.try_send(message);
         }
@@ -117,7 +116,7 @@ impl Relay {
 impl Contact {
     /// Whether the node was heard recently.
     fn is_reachable(&self, now: Ticks) -> bool {
-        self.heard.is_some_and(|heard| now.since(heard) < SILENCE)
+        self.last_heard.is_some_and(|last_heard| now.since(last_heard) < SILENCE)
     }
 
     /// Whether to send it another datagram. The broker queues messages to an isolated node and
@@ -128,15 +127,15 @@ impl Contact {
 }
 
 /// The position in the names of the node with this address.
-fn place(address: SocketAddr) -> Option<usize> {
+fn position(address: SocketAddr) -> Option<usize> {
     usize::from(address.port()).checked_sub(1)
 }
 
 impl Arrivals {
     /// Delivers a datagram from `source`. Returns whether it was accepted.
     pub fn put(&self, source: &str, data: &str) -> bool {
-        let place = self.names.iter().position(|name| name == source);
-        let port = place.and_then(|place| u16::try_from(place + 1).ok());
+        let position = self.names.iter().position(|name| name == source);
+        let port = position.and_then(|position| u16::try_from(position + 1).ok());
         let (Some(port), Ok(datagram)) = (port, BASE64.decode(data.as_bytes())) else {
             log::warn!("ignored an invalid datagram from {source:?}");
             return false;

@@ -68,12 +68,12 @@ impl Node {
     }
 
     /// Sends the broker a message.
-    pub async fn say(&self, message: Value) {
-        say(&self.outgoing, message).await;
+    pub async fn reply(&self, message: Value) {
+        reply(&self.outgoing, message).await;
     }
 
     /// Delivers a datagram from another node.
-    pub fn arrive(&self, source: &str, data: &str) {
+    pub fn deliver(&self, source: &str, data: &str) {
         if self.arrivals.put(source, data) {
             self.member.wake();
         }
@@ -89,7 +89,7 @@ impl Node {
                 Ok(value) => json!({ "type": "getResponse", "id": id, "key": key, "value": value }),
                 Err(error) => json!({ "type": "getResponse", "id": id, "error": error }),
             };
-            say(&outgoing, answer).await;
+            reply(&outgoing, answer).await;
         });
     }
 
@@ -110,12 +110,12 @@ impl Node {
                 Ok(()) => json!({ "type": "setResponse", "id": id, "key": key, "value": value }),
                 Err(error) => json!({ "type": "setResponse", "id": id, "error": error }),
             };
-            say(&outgoing, answer).await;
+            reply(&outgoing, answer).await;
         });
     }
 }
 
-async fn say(outgoing: &Sender<Value>, message: Value) {
+async fn reply(outgoing: &Sender<Value>, message: Value) {
     if outgoing.send(message).await.is_err() {
         log::debug!("dropped a reply because the node is shutting down");
     }

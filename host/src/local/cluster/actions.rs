@@ -141,11 +141,11 @@ impl Cluster {
             Action::Join | Action::Recover(_) if self.nodes.pace() != Pace::Normal => {
                 Err(refused("that would take too long at this pace: try pace normal first"))
             }
-            Action::Kill(who) => self.kill(who),
-            Action::Stop(who) => self.stop(who),
-            Action::Restart(who) => self.restart(who),
-            Action::Pause(who) => self.pause(who),
-            Action::Resume(who) => self.resume(who),
+            Action::Kill(node_ref) => self.kill(node_ref),
+            Action::Stop(node_ref) => self.stop(node_ref),
+            Action::Restart(node_ref) => self.restart(node_ref),
+            Action::Pause(node_ref) => self.pause(node_ref),
+            Action::Resume(node_ref) => self.resume(node_ref),
             Action::Partition(groups) => self.partition(groups),
             Action::Cut(link) => self.set_link(link, true),
             Action::Mend(link) => self.set_link(link, false),
@@ -168,102 +168,102 @@ impl Cluster {
             Action::Members => self.show_members(),
             Action::Transfer(to) => self.transfer(to),
             Action::Join => self.join(),
-            Action::Remove(who) => self.remove(who),
-            Action::Promote(who) => self.promote(who),
-            Action::Demote(who) => self.demote(who),
-            Action::Recover(who) => self.recover(who),
+            Action::Remove(node_ref) => self.remove(node_ref),
+            Action::Promote(node_ref) => self.promote(node_ref),
+            Action::Demote(node_ref) => self.demote(node_ref),
+            Action::Recover(node_ref) => self.recover(node_ref),
         }
     }
 
-    fn kill(&mut self, who: NodeRef) -> Result<String, String> {
-        let (place, id) = self.running(who)?;
-        self.nodes.kill(place);
+    fn kill(&mut self, node_ref: NodeRef) -> Result<String, String> {
+        let (position, id) = self.running(node_ref)?;
+        self.nodes.kill(position);
         self.paused.retain(|paused| *paused != id);
         self.show();
-        Ok(format!("killed node {id}{}", self.and_lead()))
+        Ok(format!("killed node {id}{}", self.leader_suffix()))
     }
 
     /// Stops a node as a signal would, so a leader hands over first. A paused node is resumed for
     /// that.
-    fn stop(&mut self, who: NodeRef) -> Result<String, String> {
-        let (place, id) = self.running(who)?;
-        self.nodes.order(place, &[Order::Leave]).map_err(|why| order_failed(id, &why))?;
+    fn stop(&mut self, node_ref: NodeRef) -> Result<String, String> {
+        let (position, id) = self.running(node_ref)?;
+        self.nodes.order(position, &[Order::Leave]).map_err(|why| order_failed(id, &why))?;
         self.paused.retain(|paused| *paused != id);
-        let has_ended = self.await_end(place, id);
-        self.nodes.kill(place);
+        let has_ended = self.await_end(position, id);
+        self.nodes.kill(position);
         self.show();
         let late = if has_ended { "" } else { ", which did not exit in time and was killed" };
-        Ok(format!("stopped node {id}{late}{}", self.and_lead()))
+        Ok(format!("stopped node {id}{late}{}", self.leader_suffix()))
     }
 
-    fn restart(&mut self, who: NodeRef) -> Result<String, String> {
-        let (place, id) = self.find(who)?;
-        self.check_member(place, id).map_err(refused)?;
-        self.nodes.kill(place);
+    fn restart(&mut self, node_ref: NodeRef) -> Result<String, String> {
+        let (position, id) = self.find(node_ref)?;
+        self.check_member(position, id).map_err(refused)?;
+        self.nodes.kill(position);
         self.paused.retain(|paused| *paused != id);
         let must_rejoin = self.nodes.must_rejoin(id);
-        if let Err(why) = self.nodes.start(place) {
+        if let Err(why) = self.nodes.start(position) {
             return Err(format!("failed: node {id} did not restart, and is down: {why}"));
         }
-        self.send_faults([place])?;
+        self.send_faults([position])?;
         if !self.awaits_leader && !must_rejoin {
             return Ok(format!("restarted node {id}"));
         }
         // Only a leader can add it again.
         self.awaits_leader = true;
-        let mut status = self.await_status(place, |_| true);
-        let lead = self.wait_for_lead();
+        let mut status = self.await_status(position, |_| true);
+        let lead = self.wait_for_leader();
         if matches!(lead, Leadership::By { .. }) {
             if must_rejoin {
-                self.rejoin(place);
+                self.rejoin(position);
             }
-            status = self.await_status(place, |status| status.role != RoleName::Blank);
+            status = self.await_status(position, |status| status.role != RoleName::Blank);
         } else {
-            status = self.observer.status(place).ok().or(status);
+            status = self.observer.status(position).ok().or(status);
         }
-        self.check_member(place, id).map_err(|why| format!("failed: {why}"))?;
-        let fresh = match status.map(|status| status.role) {
+        self.check_member(position, id).map_err(|why| format!("failed: {why}"))?;
+        let state = match status.map(|status| status.role) {
             None => "it does not answer yet",
             Some(RoleName::Blank) => "it is blank, and has not joined yet",
             Some(_) => "it takes part",
         };
-        Ok(format!("restarted node {id}: {fresh}; {lead}"))
+        Ok(format!("restarted node {id}: {state}; {lead}"))
     }
 
-    fn pause(&mut self, who: NodeRef) -> Result<String, String> {
-        let (place, id) = self.running(who)?;
+    fn pause(&mut self, node_ref: NodeRef) -> Result<String, String> {
+        let (position, id) = self.running(node_ref)?;
         if self.paused.contains(&id) {
             return Err(refused(format_args!("node {id} is already paused")));
         }
-        let confirmed = self.nodes.order(place, &[Order::Pause]);
+        let confirmed = self.nodes.order(position, &[Order::Pause]);
         // An unconfirmed pause may still take effect, so `resume` must remain possible.
         if matches!(confirmed, Ok(()) | Err(OrderFailure::Silent)) {
             self.paused.push(id);
             self.show();
         }
         confirmed.map_err(|why| order_failed(id, &why))?;
-        Ok(format!("paused node {id}: it does nothing until resume {id}{}", self.and_lead()))
+        Ok(format!("paused node {id}: it does nothing until resume {id}{}", self.leader_suffix()))
     }
 
-    fn resume(&mut self, who: NodeRef) -> Result<String, String> {
-        let (place, id) = self.running(who)?;
+    fn resume(&mut self, node_ref: NodeRef) -> Result<String, String> {
+        let (position, id) = self.running(node_ref)?;
         if !self.paused.contains(&id) {
             return Err(refused(format_args!("node {id} is not paused")));
         }
-        self.nodes.order(place, &[Order::Resume]).map_err(|why| order_failed(id, &why))?;
+        self.nodes.order(position, &[Order::Resume]).map_err(|why| order_failed(id, &why))?;
         self.paused.retain(|paused| *paused != id);
         self.show();
-        Ok(format!("resumed node {id}{}", self.and_lead()))
+        Ok(format!("resumed node {id}{}", self.leader_suffix()))
     }
 
     fn partition(&mut self, groups: Vec<Vec<NodeRef>>) -> Result<String, String> {
-        let mut resolve = |who| self.find(who).map(|(_, id)| id);
+        let mut resolve = |node_ref| self.find(node_ref).map(|(_, id)| id);
         let groups = groups.into_iter().map(|group| group.into_iter().map(&mut resolve).collect());
         let groups = groups.collect::<Result<Vec<Vec<NodeId>>, String>>()?;
         let all = self.ids();
         self.network.partition(groups, &all).map_err(refused)?;
         self.send_faults_to_all()?;
-        Ok(format!("cut: {}{}", shown(self.network.groups()), self.and_lead()))
+        Ok(format!("cut: {}{}", shown(self.network.groups()), self.leader_suffix()))
     }
 
     fn set_link(&mut self, link: Link, is_cut: bool) -> Result<String, String> {
@@ -282,13 +282,13 @@ impl Cluster {
         let cuts = self.network.cut_links();
         let cuts =
             if cuts.is_empty() { "no single link is cut".to_owned() } else { cuts.join("; ") };
-        Ok(format!("{cuts}{}", self.and_lead()))
+        Ok(format!("{cuts}{}", self.leader_suffix()))
     }
 
-    fn apply_faults(&mut self, none: &str) -> Result<String, String> {
+    fn apply_faults(&mut self, without_faults: &str) -> Result<String, String> {
         self.send_faults_to_all()?;
         let faults = self.network.describe_faults();
-        Ok(if faults.is_empty() { none.to_owned() } else { faults.join("\n") })
+        Ok(if faults.is_empty() { without_faults.to_owned() } else { faults.join("\n") })
     }
 
     fn heal(&mut self) -> Result<String, String> {
@@ -298,13 +298,13 @@ impl Cluster {
         if !self.paused.is_empty() {
             healed.push_str(&format!("; still paused: {}", list(&self.paused)));
         }
-        let is_down = |place: &usize| !self.nodes.is_running(*place);
+        let is_down = |position: &usize| !self.nodes.is_running(*position);
         let down = (0..self.nodes.members().len()).filter(is_down);
-        let down: Vec<NodeId> = down.map(|place| self.nodes.members()[place].id).collect();
+        let down: Vec<NodeId> = down.map(|position| self.nodes.members()[position].id).collect();
         if !down.is_empty() {
             healed.push_str(&format!("; still down: {}", list(&down)));
         }
-        Ok(format!("{healed}{}", self.and_lead()))
+        Ok(format!("{healed}{}", self.leader_suffix()))
     }
 
     /// Sends the current network faults to all running nodes.
@@ -314,19 +314,19 @@ impl Cluster {
         self.send_faults(running)
     }
 
-    fn send_faults(&mut self, places: impl IntoIterator<Item = usize>) -> Result<(), String> {
+    fn send_faults(&mut self, positions: impl IntoIterator<Item = usize>) -> Result<(), String> {
         self.show();
         let members = self.nodes.members().to_vec();
         let all = self.ids();
         let mut failures = Vec::new();
-        for place in places {
-            let id = members[place].id;
+        for position in positions {
+            let id = members[position].id;
             // It does not know nodes that were started after it.
             let others = members.iter().filter(|other| other.id != id);
             let mut orders: Vec<Order> =
                 others.map(|other| Order::Meet(other.id, other.address)).collect();
             orders.extend(self.network.orders(id, &all));
-            if let Err(why) = self.nodes.order(place, &orders) {
+            if let Err(why) = self.nodes.order(position, &orders) {
                 failures.push(format!("node {id} {why}"));
             }
         }
@@ -336,58 +336,58 @@ impl Cluster {
         Err(format!("failed in part: {}; all other nodes applied the change", failures.join(", ")))
     }
 
-    pub(super) fn running(&mut self, who: NodeRef) -> Result<(usize, NodeId), String> {
-        let (place, id) = self.find(who)?;
-        if self.nodes.is_running(place) {
-            return Ok((place, id));
+    pub(super) fn running(&mut self, node_ref: NodeRef) -> Result<(usize, NodeId), String> {
+        let (position, id) = self.find(node_ref)?;
+        if self.nodes.is_running(position) {
+            return Ok((position, id));
         }
-        self.check_member(place, id).map_err(refused)?;
+        self.check_member(position, id).map_err(refused)?;
         Err(refused(format_args!("node {id} is down; restart {id} starts it")))
     }
 
-    fn check_member(&self, place: usize, id: NodeId) -> Result<(), String> {
-        if self.nodes.is_removed(place) {
+    fn check_member(&self, position: usize, id: NodeId) -> Result<(), String> {
+        if self.nodes.is_removed(position) {
             return Err(format!("node {id} is {}", no_member(id)));
         }
         Ok(())
     }
 
-    pub(super) fn find(&mut self, who: NodeRef) -> Result<(usize, NodeId), String> {
-        let id = match who {
+    pub(super) fn find(&mut self, node_ref: NodeRef) -> Result<(usize, NodeId), String> {
+        let id = match node_ref {
             NodeRef::Node(id) => id,
-            NodeRef::Leader => match self.wait_for_lead() {
+            NodeRef::Leader => match self.wait_for_leader() {
                 Leadership::By { leader, .. } => leader,
                 lead @ (Leadership::Nobody | Leadership::Impossible { .. }) => {
                     return Err(refused(lead));
                 }
             },
         };
-        let place = self.nodes.members().iter().position(|node| node.id == id);
-        place.map(|place| (place, id)).ok_or_else(|| {
+        let position = self.nodes.members().iter().position(|node| node.id == id);
+        position.map(|position| (position, id)).ok_or_else(|| {
             refused(format_args!("there is no node {id}; there are {}", list(&self.ids())))
         })
     }
 
     /// Describes the leader, waiting up to a few seconds for one.
     pub(super) fn lead(&mut self) -> String {
-        self.wait_for_lead().to_string()
+        self.wait_for_leader().to_string()
     }
 
     /// The end of a fault's answer: the leader, unless the fault is not to wait for one.
-    fn and_lead(&mut self) -> String {
+    fn leader_suffix(&mut self) -> String {
         if self.awaits_leader { format!("; {}", self.lead()) } else { String::new() }
     }
 
     /// The time by which an election that is due now should be over.
-    pub(super) fn lead_deadline(&self) -> Instant {
+    pub(super) fn election_deadline(&self) -> Instant {
         if !self.awaits_leader {
             return Instant::now();
         }
-        Instant::now() + LEAD_LIMIT + self.nodes.election_delay()
+        Instant::now() + ELECTION_LIMIT + self.nodes.election_delay()
     }
 
-    pub(super) fn wait_for_lead(&mut self) -> Leadership {
-        let deadline = self.lead_deadline();
+    pub(super) fn wait_for_leader(&mut self) -> Leadership {
+        let deadline = self.election_deadline();
         loop {
             let answers = self.answers();
             let voters = self.voters(&answers);
@@ -403,9 +403,9 @@ impl Cluster {
     pub(super) fn answers(&mut self) -> Vec<Answer> {
         let members = self.nodes.members().to_vec();
         let mut answers = Vec::with_capacity(members.len());
-        for (place, member) in members.iter().enumerate() {
-            if self.nodes.is_running(place) && !self.paused.contains(&member.id) {
-                answers.push((member.id, self.observer.status(place).ok()));
+        for (position, member) in members.iter().enumerate() {
+            if self.nodes.is_running(position) && !self.paused.contains(&member.id) {
+                answers.push((member.id, self.observer.status(position).ok()));
             }
         }
         answers
@@ -414,12 +414,12 @@ impl Cluster {
     /// The voters of the latest configuration that any of these nodes knows.
     fn voters(&mut self, answers: &[Answer]) -> Voters {
         let mut latest: Option<MemberList> = None;
-        for (place, member) in self.nodes.members().iter().enumerate() {
+        for (position, member) in self.nodes.members().iter().enumerate() {
             let knows = |(id, status): &Answer| {
                 *id == member.id && status.is_some_and(|it| it.role != RoleName::Blank)
             };
             if answers.iter().any(knows)
-                && let Ok(list) = self.observer.members_at(place)
+                && let Ok(list) = self.observer.members_at(position)
                 && !list.members.is_empty()
                 && latest.as_ref().is_none_or(|latest| latest.version < list.version)
             {
@@ -436,13 +436,13 @@ impl Cluster {
     /// status that it sent.
     pub(super) fn await_status(
         &mut self,
-        place: usize,
+        position: usize,
         is_wanted: impl Fn(&Status) -> bool,
     ) -> Option<Status> {
-        let (deadline, mut last) = (self.lead_deadline(), None);
+        let (deadline, mut last) = (self.election_deadline(), None);
         loop {
-            last = self.observer.status(place).ok().or(last);
-            let is_over = !self.nodes.is_running(place) || Instant::now() >= deadline;
+            last = self.observer.status(position).ok().or(last);
+            let is_over = !self.nodes.is_running(position) || Instant::now() >= deadline;
             if is_over || last.as_ref().is_some_and(&is_wanted) {
                 return last;
             }
@@ -469,4 +469,4 @@ pub fn refused(why: impl std::fmt::Display) -> String {
 }
 
 /// Many times the default election timeout.
-const LEAD_LIMIT: Duration = Duration::from_secs(3);
+const ELECTION_LIMIT: Duration = Duration::from_secs(3);

@@ -13,9 +13,9 @@ use crate::os::{Instant, thread};
 impl Cluster {
     /// Waits up to a few seconds, to allow for an election and for reachable nodes to notice it.
     pub(super) fn check(&mut self) -> Result<String, String> {
-        let deadline = self.lead_deadline();
+        let deadline = self.election_deadline();
         loop {
-            let lead = self.wait_for_lead();
+            let lead = self.wait_for_leader();
             let Leadership::By { leader, term } = lead else {
                 return Err(format!("failed: {lead}"));
             };
@@ -24,9 +24,9 @@ impl Cluster {
                 self.network.are_connected(leader, *id)
                     && !status.as_ref().is_some_and(|status| follows(status, leader, term))
             };
-            let judged = judge(leader, term, &answers, &self.ids());
-            if (judged.is_ok() && !answers.iter().any(is_late)) || Instant::now() >= deadline {
-                return judged.map_err(|why| format!("failed: {why}"));
+            let verdict = judge(leader, term, &answers, &self.ids());
+            if (verdict.is_ok() && !answers.iter().any(is_late)) || Instant::now() >= deadline {
+                return verdict.map_err(|why| format!("failed: {why}"));
             }
             thread::sleep(POLL_INTERVAL);
         }
@@ -36,17 +36,17 @@ impl Cluster {
     ///
     /// It believes only the nodes' statuses, and not what the faults should imply.
     pub(super) fn expect_no_leader(&mut self) -> Result<String, String> {
-        let deadline = self.lead_deadline();
+        let deadline = self.election_deadline();
         let mut quiet_since = Instant::now();
         loop {
-            let objection = self.answers().into_iter().find_map(|(id, status)| match status {
+            let violation = self.answers().into_iter().find_map(|(id, status)| match status {
                 None => Some(format!("node {id} does not answer")),
                 Some(Status { role: RoleName::Leader, term, .. }) => {
                     Some(format!("node {id} leads in term {term}"))
                 }
                 Some(_) => None,
             });
-            match objection {
+            match violation {
                 Some(why) if Instant::now() >= deadline => {
                     return Err(format!("failed: expected no leader, but {why}"));
                 }

@@ -38,8 +38,8 @@ impl Folder {
         if let Some(given) = &arguments.data_dir {
             return Ok(Self::Given(given.clone()));
         }
-        let made = tempfile::Builder::new().prefix("coracle-").tempdir();
-        made.map(Self::Temporary).map_err(|error| {
+        let temporary = tempfile::Builder::new().prefix("coracle-").tempdir();
+        temporary.map(Self::Temporary).map_err(|error| {
             let why =
                 format!("not started: cannot create a temporary directory ({error}); try --memory");
             Error::new(error.kind(), why)
@@ -67,12 +67,12 @@ impl Folder {
     }
 
     fn path(&self, id: NodeId) -> Option<PathBuf> {
-        let all = match self {
+        let parent = match self {
             Self::None => return None,
-            Self::Temporary(made) => made.path(),
+            Self::Temporary(temporary) => temporary.path(),
             Self::Given(given) => given,
         };
-        Some(all.join(format!("{PREFIX}{id}")))
+        Some(parent.join(format!("{PREFIX}{id}")))
     }
 }
 
@@ -81,13 +81,13 @@ impl Folder {
 /// # Errors
 /// If the directory is unreadable, or holds a cluster of another size. Nothing has changed.
 pub fn ids(arguments: &ClusterArguments) -> io::Result<Vec<NodeId>> {
-    let asked = arguments.nodes.map(usize::from);
+    let requested = arguments.nodes.map(usize::from);
     let (folder, mut held) = match &arguments.data_dir {
         Some(folder) => (folder.display().to_string(), held(folder)?),
         None => (String::new(), Vec::new()),
     };
-    if let Some(all) = &arguments.data_dir {
-        for id in never_added(all, &held) {
+    if let Some(parent) = &arguments.data_dir {
+        for id in never_added(parent, &held) {
             complain(format_args!(
                 "node {id} is left out: its directory in {folder} is empty, and it is not a member"
             ));
@@ -96,14 +96,15 @@ pub fn ids(arguments: &ClusterArguments) -> io::Result<Vec<NodeId>> {
     }
     let count = held.len();
     if count == 0 {
-        return Ok((1..).map(NodeId).take(asked.unwrap_or(DEFAULT_NODES)).collect());
+        return Ok((1..).map(NodeId).take(requested.unwrap_or(DEFAULT_NODES)).collect());
     }
     if count > MAX_NODES {
         let why = format!("not started: {folder} holds {count} nodes, more than {MAX_NODES}");
         return Err(Error::other(why));
     }
-    if let Some(asked) = asked.filter(|asked| *asked != count) {
-        let why = format!("not started: {folder} holds a cluster of {count} nodes, not of {asked}");
+    if let Some(requested) = requested.filter(|requested| *requested != count) {
+        let why =
+            format!("not started: {folder} holds a cluster of {count} nodes, not of {requested}");
         return Err(Error::other(why));
     }
     Ok(held)
@@ -120,24 +121,25 @@ pub fn witness(arguments: &ClusterArguments, ids: &[NodeId]) -> io::Result<Optio
         ));
     }
     let is_witness = |id: &&NodeId| {
-        let path = arguments.data_dir.as_ref().map(|all| all.join(format!("{PREFIX}{id}")));
+        let path = arguments.data_dir.as_ref().map(|parent| parent.join(format!("{PREFIX}{id}")));
         let files = path.and_then(|path| ReadOnly::look(&path).ok());
         files.is_some_and(|files| matches!(Ballot::read(&files), Ok(Some(_))))
     };
-    let asked = ids.last().filter(|_| arguments.witness);
-    Ok(ids.iter().find(is_witness).or(asked).copied())
+    let requested = ids.last().filter(|_| arguments.witness);
+    Ok(ids.iter().find(is_witness).or(requested).copied())
 }
 
 /// Nodes that were started but never added, because the prompt exited in between. They hold no
 /// data, and the latest configuration does not list them.
-fn never_added(all: &Path, held: &[NodeId]) -> Vec<NodeId> {
-    let path = |id: &NodeId| all.join(format!("{PREFIX}{id}"));
+fn never_added(parent: &Path, held: &[NodeId]) -> Vec<NodeId> {
+    let path = |id: &NodeId| parent.join(format!("{PREFIX}{id}"));
     // Leave an unreadable directory for its node to report.
     let read = |id: &NodeId| Recovered::read(&ReadOnly::look(&path(id)).ok()?).ok();
     // A node with a snapshot is a member, and would be slow to read.
     let is_empty = |id: &&NodeId| {
-        let is_small = !path(id).join("snapshot").exists();
-        is_small && read(id).is_some_and(|it| it.hard.is_none_or(|hard| hard.epoch == Epoch(0)))
+        let has_no_snapshot = !path(id).join("snapshot").exists();
+        has_no_snapshot
+            && read(id).is_some_and(|it| it.hard.is_none_or(|hard| hard.epoch == Epoch(0)))
     };
     let empty: Vec<NodeId> = held.iter().filter(is_empty).copied().collect();
     if empty.is_empty() || empty.len() == held.len() {
@@ -148,8 +150,8 @@ fn never_added(all: &Path, held: &[NodeId]) -> Vec<NodeId> {
     let Some((_, Some(members))) = newest.as_ref().and_then(members) else {
         return Vec::new();
     };
-    let is_named = |id: &NodeId| members.iter().any(|member| member.member.id == *id);
-    empty.into_iter().filter(|id| !is_named(id)).collect()
+    let is_listed = |id: &NodeId| members.iter().any(|member| member.member.id == *id);
+    empty.into_iter().filter(|id| !is_listed(id)).collect()
 }
 
 /// The sorted ids of the nodes in a directory.
@@ -168,8 +170,8 @@ fn held(folder: &Path) -> io::Result<Vec<NodeId>> {
         let name = entry.map_err(fail)?.file_name();
         let id = name.to_str().and_then(|name| name.strip_prefix(PREFIX));
         // Accept only the canonical spelling, so that no node appears twice.
-        let written = |id: &NodeId| name.to_str() == Some(format!("{PREFIX}{id}").as_str());
-        ids.extend(id.and_then(|id| id.parse().ok()).map(NodeId).filter(written));
+        let is_canonical = |id: &NodeId| name.to_str() == Some(format!("{PREFIX}{id}").as_str());
+        ids.extend(id.and_then(|id| id.parse().ok()).map(NodeId).filter(is_canonical));
     }
     ids.sort_unstable();
     Ok(ids)

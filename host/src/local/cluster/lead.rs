@@ -22,7 +22,7 @@ pub enum Leadership {
     /// No node can be elected, because no partition has enough voters.
     Impossible {
         /// The most voters in any partition.
-        together: usize,
+        connected: usize,
         /// The voters needed for an election.
         needed: usize,
         /// The number of voters in the configuration half that is furthest from a quorum.
@@ -44,8 +44,8 @@ struct Voter {
 }
 
 /// How many voters of one configuration half are connected.
-struct Share {
-    together: usize,
+struct Quorum {
+    connected: usize,
     needed: usize,
     voters: usize,
 }
@@ -80,9 +80,9 @@ impl Voter {
 impl Leadership {
     /// Evaluates the statuses, or silence, of the running nodes.
     pub fn of(answers: &[Answer], voters: &Voters, network: &Network) -> Self {
-        let mut best = voters.worst(|_| 0);
+        let mut best = voters.weakest_half(|_| 0);
         for (id, own) in answers {
-            let near: Vec<&Answer> =
+            let reachable: Vec<&Answer> =
                 answers.iter().filter(|(other, _)| network.are_connected(*id, *other)).collect();
             if let Some(own) = own.as_ref().filter(|own| own.role == RoleName::Leader) {
                 let agrees = |status: &Status| {
@@ -90,47 +90,49 @@ impl Leadership {
                         && status.term == own.term
                         && status.leader == Some(*id)
                 };
-                let agreeing = voters.worst(|half| {
+                let agreeing = voters.weakest_half(|half| {
                     let agrees = |voter: Voter, status: &Status| voter.is(status) && agrees(status);
-                    count(half, &near, |voter, status| status.is_some_and(|it| agrees(voter, it)))
+                    count(half, &reachable, |voter, status| {
+                        status.is_some_and(|it| agrees(voter, it))
+                    })
                 });
-                if agreeing.is_enough() {
+                if agreeing.is_reached() {
                     return Self::By { leader: *id, term: own.term };
                 }
             }
-            let together = voters.worst(|half| potential_votes(half, &near));
-            if together.missing() < best.missing() {
-                best = together;
+            let connected = voters.weakest_half(|half| potential_votes(half, &reachable));
+            if connected.missing() < best.missing() {
+                best = connected;
             }
         }
-        if best.is_enough() {
+        if best.is_reached() {
             return Self::Nobody;
         }
-        let Share { together, needed, voters } = best;
-        Self::Impossible { together, needed, voters }
+        let Quorum { connected, needed, voters } = best;
+        Self::Impossible { connected, needed, voters }
     }
 }
 
 /// The number of a half's voters that could vote. Silent nodes might, and so might blank ones if
 /// all of them form a new cluster.
-fn potential_votes(half: &[Voter], near: &[&Answer]) -> usize {
+fn potential_votes(half: &[Voter], reachable: &[&Answer]) -> usize {
     let is_blank = |status: &Status| status.role == RoleName::Blank;
-    let blank = count(half, near, |_, status| status.is_some_and(is_blank));
+    let blank = count(half, reachable, |_, status| status.is_some_and(is_blank));
     if blank == half.len() {
         return blank;
     }
     // A listed incarnation is blank only until it learns that the cluster has formed.
-    count(half, near, |voter, status| {
+    count(half, reachable, |voter, status| {
         status.is_none_or(|it| voter.is(it) && (voter.incarnation.is_some() || !is_blank(it)))
     })
 }
 
 fn count(
     half: &[Voter],
-    near: &[&Answer],
+    reachable: &[&Answer],
     counts: impl Fn(Voter, Option<&Status>) -> bool,
 ) -> usize {
-    let answer = |voter: &&Voter| near.iter().find(|(id, _)| *id == voter.id);
+    let answer = |voter: &&Voter| reachable.iter().find(|(id, _)| *id == voter.id);
     half.iter()
         .filter(|voter| answer(voter).is_some_and(|(_, status)| counts(**voter, status.as_ref())))
         .count()
@@ -138,22 +140,22 @@ fn count(
 
 impl Voters {
     /// The half that is furthest from a quorum.
-    fn worst(&self, together: impl Fn(&[Voter]) -> usize) -> Share {
-        let share = |half: &Vec<Voter>| {
-            let (together, voters) = (together(half), half.len());
-            Share { together, needed: voters / 2 + 1, voters }
+    fn weakest_half(&self, connected: impl Fn(&[Voter]) -> usize) -> Quorum {
+        let quorum = |half: &Vec<Voter>| {
+            let (connected, voters) = (connected(half), half.len());
+            Quorum { connected, needed: voters / 2 + 1, voters }
         };
-        let none = Share { together: 0, needed: 1, voters: 0 };
-        self.0.iter().map(share).max_by_key(Share::missing).unwrap_or(none)
+        let none = Quorum { connected: 0, needed: 1, voters: 0 };
+        self.0.iter().map(quorum).max_by_key(Quorum::missing).unwrap_or(none)
     }
 }
 
-impl Share {
+impl Quorum {
     const fn missing(&self) -> usize {
-        self.needed.saturating_sub(self.together)
+        self.needed.saturating_sub(self.connected)
     }
 
-    const fn is_enough(&self) -> bool {
+    const fn is_reached(&self) -> bool {
         self.missing() == 0
     }
 }
@@ -162,10 +164,10 @@ impl fmt::Display for Leadership {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::By { leader, term } => write!(f, "node {leader} leads in term {term}"),
-            Self::Impossible { together, needed, voters } => write!(
+            Self::Impossible { connected, needed, voters } => write!(
                 f,
                 "no node can lead: of {voters} voters, {needed} must reach each other, and \
-                 {together} can"
+                 {connected} can"
             ),
             Self::Nobody => f.write_str("no node leads yet"),
         }
@@ -233,8 +235,8 @@ pub mod tests {
         Leadership::By { leader: NodeId(leader), term: Term(term) }
     }
 
-    const fn impossible(together: usize) -> Leadership {
-        Leadership::Impossible { together, needed: 2, voters: 3 }
+    const fn impossible(connected: usize) -> Leadership {
+        Leadership::Impossible { connected, needed: 2, voters: 3 }
     }
 
     fn of(answers: &[(NodeId, Option<Status>)]) -> Leadership {
@@ -294,7 +296,7 @@ pub mod tests {
         let of = |answers: &[_]| Leadership::of(answers, &voters(&parts), &Network::default());
         let learners = [follower(3, (4, Some(1))), follower(4, (4, Some(1)))];
         let lonely = [&[leader(1, 4)], &learners[..]].concat();
-        let alone = Leadership::Impossible { together: 1, needed: 2, voters: 2 };
+        let alone = Leadership::Impossible { connected: 1, needed: 2, voters: 2 };
         assert_eq!(of(&lonely), alone);
         let mut other = follower(2, (4, Some(1)));
         if let Some(status) = &mut other.1 {
@@ -309,7 +311,7 @@ pub mod tests {
         let parts = [Part::Outgoing, Part::Voter, Part::Incoming];
         let of = |answers: &[_]| Leadership::of(answers, &voters(&parts), &Network::default());
         let first = [leader(2, 4), follower(1, (4, Some(2)))];
-        let one_of_two = Leadership::Impossible { together: 1, needed: 2, voters: 2 };
+        let one_of_two = Leadership::Impossible { connected: 1, needed: 2, voters: 2 };
         assert_eq!(of(&first), one_of_two);
         assert_eq!(of(&[leader(2, 4), follower(3, (4, Some(2)))]), one_of_two);
         assert_eq!(of(&[&first[..], &[follower(3, (4, Some(2)))]].concat()), by(2, 4));

@@ -27,9 +27,9 @@ pub struct Network {
 #[derive(Debug, PartialEq, Eq)]
 pub enum PartitionError {
     /// This node is listed twice.
-    Twice(NodeId),
+    Duplicate(NodeId),
     /// There is only one group.
-    NoPart,
+    OneGroup,
 }
 
 impl Network {
@@ -56,14 +56,14 @@ impl Network {
         let named: Vec<NodeId> = groups.iter().flatten().copied().collect();
         let is_repeated = |(at, id): (usize, &NodeId)| named[..at].contains(id);
         if let Some((_, id)) = named.iter().enumerate().find(|&named| is_repeated(named)) {
-            return Err(PartitionError::Twice(*id));
+            return Err(PartitionError::Duplicate(*id));
         }
         let rest: Vec<NodeId> = all.iter().filter(|id| !named.contains(id)).copied().collect();
         if !rest.is_empty() {
             groups.push(rest);
         }
         if groups.len() < 2 {
-            return Err(PartitionError::NoPart);
+            return Err(PartitionError::OneGroup);
         }
         self.groups = groups;
         Ok(())
@@ -106,17 +106,17 @@ impl Network {
         *self = Self::default();
     }
 
-    /// Adds a node to the same partition as `beside`.
-    pub fn admit(&mut self, new: NodeId, beside: NodeId) {
-        if let Some(group) = self.groups.iter_mut().find(|group| group.contains(&beside)) {
+    /// Adds a node to the same partition as `neighbour`.
+    pub fn admit(&mut self, new: NodeId, neighbour: NodeId) {
+        if let Some(group) = self.groups.iter_mut().find(|group| group.contains(&neighbour)) {
             group.push(new);
         }
     }
 
     /// Removes a node. If only one group remains, the partition ends.
-    pub fn forget(&mut self, gone: NodeId) {
-        self.cuts.retain(|(from, to)| *from != gone && *to != gone);
-        self.groups.iter_mut().for_each(|group| group.retain(|id| *id != gone));
+    pub fn forget(&mut self, removed: NodeId) {
+        self.cuts.retain(|(from, to)| *from != removed && *to != removed);
+        self.groups.iter_mut().for_each(|group| group.retain(|id| *id != removed));
         self.groups.retain(|group| !group.is_empty());
         if self.groups.len() < 2 {
             self.groups.clear();
@@ -148,10 +148,10 @@ impl Network {
         if !cut.is_empty() {
             orders.push(set(Fault::Cut, Targets::Nodes(cut), None));
         }
-        let unreached: Vec<NodeId> =
+        let unreachable: Vec<NodeId> =
             all.iter().filter(|id| self.cuts.contains(&(own, **id))).copied().collect();
-        if !unreached.is_empty() {
-            orders.push(set(Fault::Cut, Targets::Nodes(unreached), Some(Way::Out)));
+        if !unreachable.is_empty() {
+            orders.push(set(Fault::Cut, Targets::Nodes(unreachable), Some(Way::Out)));
         }
         orders.extend(self.random_orders());
         orders
@@ -215,8 +215,8 @@ pub fn list(ids: &[NodeId]) -> String {
 impl fmt::Display for PartitionError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Twice(id) => write!(f, "node {id} is named twice"),
-            Self::NoPart => f.write_str("that leaves all nodes connected"),
+            Self::Duplicate(id) => write!(f, "node {id} is named twice"),
+            Self::OneGroup => f.write_str("that leaves all nodes connected"),
         }
     }
 }
@@ -246,10 +246,10 @@ mod tests {
 
     #[test]
     fn each_node_is_in_one_of_two_groups_or_more() {
-        assert_eq!(parts(&[&[1, 2, 3]], 3), Err(PartitionError::NoPart));
-        assert_eq!(parts(&[&[1]], 1), Err(PartitionError::NoPart));
-        assert_eq!(parts(&[&[1, 2], &[2]], 3), Err(PartitionError::Twice(NodeId(2))));
-        assert_eq!(parts(&[&[1, 1]], 3), Err(PartitionError::Twice(NodeId(1))));
+        assert_eq!(parts(&[&[1, 2, 3]], 3), Err(PartitionError::OneGroup));
+        assert_eq!(parts(&[&[1]], 1), Err(PartitionError::OneGroup));
+        assert_eq!(parts(&[&[1, 2], &[2]], 3), Err(PartitionError::Duplicate(NodeId(2))));
+        assert_eq!(parts(&[&[1, 1]], 3), Err(PartitionError::Duplicate(NodeId(1))));
     }
 
     #[test]

@@ -120,14 +120,15 @@ impl Nodes {
     pub fn set_pace(&mut self, pace: Pace) -> Vec<(NodeId, OrderFailure)> {
         self.pace = pace;
         let line = to_line(&[Order::Pace(pace)]);
-        // All are told before any is awaited, or a fast node would find a slow leader silent.
-        let told = |place: &usize| self.links[*place].as_ref().is_some_and(|link| link.tell(&line));
-        let told: Vec<usize> = (0..self.links.len()).filter(told).collect();
-        let failure = |place: usize| {
-            let failure = self.links[place].as_ref()?.await_reply(&line).err()?;
-            (failure != OrderFailure::Ended).then(|| (self.members[place].id, failure))
+        // Notify all before awaiting any, or a fast node would find a slow leader silent.
+        let notified =
+            |position: &usize| self.links[*position].as_ref().is_some_and(|link| link.send(&line));
+        let notified: Vec<usize> = (0..self.links.len()).filter(notified).collect();
+        let failure = |position: usize| {
+            let failure = self.links[position].as_ref()?.await_reply(&line).err()?;
+            (failure != OrderFailure::Ended).then(|| (self.members[position].id, failure))
         };
-        told.into_iter().filter_map(failure).collect()
+        notified.into_iter().filter_map(failure).collect()
     }
 
     /// Whether the nodes have data directories.
@@ -162,10 +163,10 @@ impl Nodes {
     ///
     /// # Errors
     /// If some of its data remains.
-    pub fn forget(&mut self, place: usize) -> io::Result<()> {
-        self.kill(place);
-        self.links.remove(place);
-        let id = self.members.remove(place).id;
+    pub fn forget(&mut self, position: usize) -> io::Result<()> {
+        self.kill(position);
+        self.links.remove(position);
+        let id = self.members.remove(position).id;
         self.mark_added(id);
         self.children.remove_folder(id)
     }
@@ -175,21 +176,21 @@ impl Nodes {
     /// # Errors
     /// If one does not start. The others may be running.
     pub fn start_all(&mut self, faults: RandomFaults) -> Result<(), StartError> {
-        (0..self.members.len()).try_for_each(|place| self.spawn(place, faults))?;
-        (0..self.members.len()).try_for_each(|place| self.await_listening(place))
+        (0..self.members.len()).try_for_each(|position| self.spawn(position, faults))?;
+        (0..self.members.len()).try_for_each(|position| self.await_listening(position))
     }
 
     /// Starts a node that is not running, without faults.
     ///
     /// # Errors
     /// If it does not start.
-    pub fn start(&mut self, place: usize) -> Result<(), StartError> {
-        self.spawn(place, RandomFaults::default())?;
-        self.await_listening(place)
+    pub fn start(&mut self, position: usize) -> Result<(), StartError> {
+        self.spawn(position, RandomFaults::default())?;
+        self.await_listening(position)
     }
 
-    fn spawn(&mut self, place: usize, faults: RandomFaults) -> Result<(), StartError> {
-        let member = self.members[place];
+    fn spawn(&mut self, position: usize, faults: RandomFaults) -> Result<(), StartError> {
+        let member = self.members[position];
         let failed = |error: io::Error| StartError::Other(error.to_string());
         let mut command = Command::new(os::env::current_exe().map_err(failed)?);
         command.arg("node").args(self.arguments(member)).arg("--controlled");
@@ -208,11 +209,12 @@ impl Nodes {
             return Err(StartError::Other("it has no input or output".to_owned()));
         };
         let on_counts = self.tally.as_ref().map(Tally::add_process);
-        let replies = listen(output, member.id, self.children.clone(), on_counts);
-        let link = self.links[place].insert(Link { input, replies, is_leaving: false });
-        // It reads this before its first round. If it has ended, `await_listening` says so.
+        let replies = forward_output(output, member.id, self.children.clone(), on_counts);
+        let link = self.links[position].insert(Link { input, replies, is_leaving: false });
+        // The node reads this before its first round. If it has ended, `await_listening` reports
+        // that.
         if self.pace != Pace::Normal {
-            link.tell(&to_line(&[Order::Pace(self.pace)]));
+            link.send(&to_line(&[Order::Pace(self.pace)]));
         }
         Ok(())
     }
@@ -222,21 +224,23 @@ impl Nodes {
         let folder = self.children.folder_of(id).map(|folder| ("--data-dir", folder));
         let memory = folder.is_none().then(|| "--memory".to_owned());
         // A node without stored data must present the id list that it first started with.
-        let forgets = folder.is_none() && self.founders.contains(&id);
-        let is_peer = |other: &&PlacedNode| !forgets || self.founders.contains(&other.id);
+        let is_volatile_founder = folder.is_none() && self.founders.contains(&id);
+        let is_peer =
+            |other: &&PlacedNode| !is_volatile_founder || self.founders.contains(&other.id);
         let others = self.members.iter().filter(|other| other.id != id).filter(is_peer);
         let others = others.map(|other| ("--peer", format!("{}={}", other.id, other.address)));
         let election = self.election.map(|it| ("--election", it.to_string()));
         let all = own.into_iter().chain(others).chain(folder).chain(election);
         let all = all.flat_map(|(name, value)| [name.to_owned(), value]);
-        let waits = self.waiting.contains(&id).then(|| "--wait-to-be-added".to_owned());
+        let wait_flag = self.waiting.contains(&id).then(|| "--wait-to-be-added".to_owned());
         let is_witness = (self.witness == Some(id)).then(|| "--witness".to_owned());
-        all.chain(memory).chain(waits).chain(is_witness).collect()
+        all.chain(memory).chain(wait_flag).chain(is_witness).collect()
     }
 
-    fn await_listening(&mut self, place: usize) -> Result<(), StartError> {
-        let address = self.members[place].address;
-        let replies = self.links[place].as_ref().map(|link| link.replies.recv_timeout(REPLY_LIMIT));
+    fn await_listening(&mut self, position: usize) -> Result<(), StartError> {
+        let address = self.members[position].address;
+        let replies =
+            self.links[position].as_ref().map(|link| link.replies.recv_timeout(REPLY_LIMIT));
         let error = match replies {
             Some(Ok(line)) => match NodeReply::parse(&line) {
                 Some(NodeReply::Listening) => return Ok(()),
@@ -251,52 +255,53 @@ impl Nodes {
                 StartError::Other("it has ended".to_owned())
             }
         };
-        self.kill(place);
+        self.kill(position);
         Err(error)
     }
 
     /// Kills a node.
-    pub fn kill(&mut self, place: usize) {
-        self.links[place] = None;
-        self.children.end(self.members[place].id);
+    pub fn kill(&mut self, position: usize) {
+        self.links[position] = None;
+        self.children.end(self.members[position].id);
     }
 
     /// Whether the node's process is running.
-    pub fn is_running(&self, place: usize) -> bool {
-        self.links[place].is_some() && self.ended(place).is_none()
+    pub fn is_running(&self, position: usize) -> bool {
+        self.links[position].is_some() && self.ended(position).is_none()
     }
 
     /// The exit status of a process that ended by itself.
-    pub fn ended(&self, place: usize) -> Option<ExitStatus> {
-        self.children.ended(self.members[place].id)
+    pub fn ended(&self, position: usize) -> Option<ExitStatus> {
+        self.children.ended(self.members[position].id)
     }
 
-    /// Whether the node has exited because it was removed, which is its only reason to succeed unasked.
-    pub fn is_removed(&self, place: usize) -> bool {
-        self.links[place].as_ref().is_some_and(|link| !link.is_leaving)
-            && self.ended(place).is_some_and(|status| status.success())
+    /// Whether the node has exited because it was removed. Nothing else makes it exit successfully
+    /// without an order.
+    pub fn is_removed(&self, position: usize) -> bool {
+        self.links[position].as_ref().is_some_and(|link| !link.is_leaving)
+            && self.ended(position).is_some_and(|status| status.success())
     }
 
     /// Sends orders that a node applies all or none, and waits for its confirmation.
     ///
     /// # Errors
     /// If they are not confirmed.
-    pub fn order(&mut self, place: usize, orders: &[Order]) -> Result<(), OrderFailure> {
-        self.ask(place, orders).map(drop)
+    pub fn order(&mut self, position: usize, orders: &[Order]) -> Result<(), OrderFailure> {
+        self.ask(position, orders).map(drop)
     }
 
     /// Has a node append an encoded command to its log, and returns the entry.
     ///
     /// # Errors
     /// If it does not lead, or does not answer.
-    pub fn propose(&mut self, place: usize, command: Vec<u8>) -> Result<EntryId, OrderFailure> {
-        self.ask(place, &[Order::Propose(command)])?.ok_or(OrderFailure::Silent)
+    pub fn propose(&mut self, position: usize, command: Vec<u8>) -> Result<EntryId, OrderFailure> {
+        self.ask(position, &[Order::Propose(command)])?.ok_or(OrderFailure::Silent)
     }
 
-    fn ask(&mut self, place: usize, orders: &[Order]) -> Result<Option<EntryId>, OrderFailure> {
-        let link = self.links[place].as_mut().ok_or(OrderFailure::Ended)?;
+    fn ask(&mut self, position: usize, orders: &[Order]) -> Result<Option<EntryId>, OrderFailure> {
+        let link = self.links[position].as_mut().ok_or(OrderFailure::Ended)?;
         let line = to_line(orders);
-        if !link.tell(&line) {
+        if !link.send(&line) {
             return Err(OrderFailure::Ended);
         }
         link.is_leaving |= orders.contains(&Order::Leave);
@@ -306,22 +311,22 @@ impl Nodes {
 
 impl Link {
     /// Sends a line of orders. Returns false if the process has ended.
-    fn tell(&self, line: &str) -> bool {
+    fn send(&self, line: &str) -> bool {
         self.input.write(line).is_ok()
     }
 
-    /// Waits for the reply to this line. That of a proposal has an entry.
+    /// Waits for the reply to this line. The reply to a proposal carries an entry id.
     fn await_reply(&self, line: &str) -> Result<Option<EntryId>, OrderFailure> {
         let deadline = Instant::now() + REPLY_LIMIT;
         let mut appended = None;
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let answer = self.replies.recv_timeout(left).map_err(|error| match error {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            let answer = self.replies.recv_timeout(remaining).map_err(|error| match error {
                 RecvTimeoutError::Timeout => OrderFailure::Silent,
                 RecvTimeoutError::Disconnected => OrderFailure::Ended,
             })?;
             match NodeReply::parse(&answer) {
-                Some(NodeReply::Applied(followed)) if followed == line => return Ok(appended),
+                Some(NodeReply::Applied(applied)) if applied == line => return Ok(appended),
                 Some(NodeReply::Appended(entry)) => appended = Some(entry),
                 Some(NodeReply::Rejected(why)) => {
                     return Err(OrderFailure::Rejected(why.to_owned()));
@@ -347,7 +352,7 @@ impl Drop for Nodes {
 }
 
 /// Forwards a node's output until it exits.
-fn listen(
+fn forward_output(
     output: ChildStdout,
     id: NodeId,
     children: Children,

@@ -37,7 +37,7 @@ pub fn run(mut arguments: ClusterArguments, script: &Path) -> ExitCode {
         Ok(opened) => opened,
         Err(why) => {
             complain(why);
-            return ExitCode::from(WRONG);
+            return ExitCode::from(INVALID_SCRIPT);
         }
     };
     arguments.nodes = u8::try_from(state.names().len()).ok();
@@ -62,7 +62,7 @@ pub fn run(mut arguments: ClusterArguments, script: &Path) -> ExitCode {
 fn names(arguments: &ClusterArguments) -> Result<Vec<String>, String> {
     match &arguments.config {
         Some(config) => names::read(config),
-        None => Ok(names::usual(arguments.nodes.map_or(DEFAULT_NODES, usize::from))),
+        None => Ok(names::defaults(arguments.nodes.map_or(DEFAULT_NODES, usize::from))),
     }
 }
 
@@ -85,8 +85,8 @@ impl Player {
             cluster.stage.set_prompt(Box::new(move |_| Err(refused.to_owned())));
         }
         cluster.wait_for_all()?;
-        for place in 0..state.names().len() {
-            cluster.nodes.kill(place);
+        for position in 0..state.names().len() {
+            cluster.nodes.kill(position);
         }
         Ok(Self { cluster, state, requests: Requests::default() })
     }
@@ -97,9 +97,9 @@ impl Player {
             let step = text.and_then(|text| self.state.read(&text));
             match step {
                 Ok(Some(Step::Quit)) => break,
-                Ok(Some(Step::Say(text))) => print(&text)?,
+                Ok(Some(Step::Print(text))) => print(&text)?,
                 Ok(Some(step)) => {
-                    if let Err(why) = self.follow(step) {
+                    if let Err(why) = self.execute(step) {
                         complain(format_args!("{at}{why}"));
                         status = ExitCode::FAILURE;
                     }
@@ -107,41 +107,41 @@ impl Player {
                 Ok(None) => {}
                 Err(why) => {
                     complain(format_args!("{at}{why}; nothing happened"));
-                    status = ExitCode::from(WRONG);
+                    status = ExitCode::from(INVALID_SCRIPT);
                 }
             }
         }
         Ok(status)
     }
 
-    fn follow(&mut self, step: Step) -> Result<(), String> {
+    fn execute(&mut self, step: Step) -> Result<(), String> {
         match step {
-            Step::Start(place, waits) => self.start(place, waits)?,
-            Step::Ask(place, request, waits) => {
-                let reach = self.reach(place, &request);
-                self.requests.ask(place, request, reach, waits);
+            Step::Start(position, waits) => self.start(position, waits)?,
+            Step::Ask(position, request, waits) => {
+                let reach = self.reach(position, &request);
+                self.requests.ask(position, request, reach, waits);
             }
-            Step::Pause(span) => thread::sleep(span),
+            Step::Pause(duration) => thread::sleep(duration),
             Step::Cut => {
-                let places = 0..self.state.names().len();
-                places.into_iter().try_for_each(|place| self.send_faults(place))?;
-                self.show_parts();
+                let positions = 0..self.state.names().len();
+                positions.into_iter().try_for_each(|position| self.send_faults(position))?;
+                self.show_partitions();
             }
             Step::Note(text) => complain(text),
-            Step::Say(_) | Step::Quit => {}
+            Step::Print(_) | Step::Quit => {}
         }
         Ok(())
     }
 
-    fn start(&mut self, place: usize, waits: bool) -> Result<(), String> {
-        let name = &self.state.names()[place];
-        let started = self.cluster.nodes.start(place);
+    fn start(&mut self, position: usize, waits: bool) -> Result<(), String> {
+        let name = &self.state.names()[position];
+        let started = self.cluster.nodes.start(position);
         started.map_err(|why| format!("{name} did not start: {why}"))?;
-        self.send_faults(place)?;
+        self.send_faults(position)?;
         let deadline = Instant::now() + START_LIMIT;
-        while waits && self.cluster.observer.status(place).is_err() {
+        while waits && self.cluster.observer.status(position).is_err() {
             if Instant::now() >= deadline {
-                let name = &self.state.names()[place];
+                let name = &self.state.names()[position];
                 return Err(format!("{name} does not answer"));
             }
         }
@@ -149,12 +149,12 @@ impl Player {
     }
 
     /// Tells a running node which peers it is cut off from.
-    fn send_faults(&mut self, place: usize) -> Result<(), String> {
-        if !self.cluster.nodes.is_running(place) {
+    fn send_faults(&mut self, position: usize) -> Result<(), String> {
+        if !self.cluster.nodes.is_running(position) {
             return Ok(());
         }
-        let others = (0..self.state.names().len()).filter(|other| *other != place);
-        let cut = others.filter(|other| !self.state.are_connected(place, *other));
+        let others = (0..self.state.names().len()).filter(|other| *other != position);
+        let cut = others.filter(|other| !self.state.are_connected(position, *other));
         let cut: Vec<NodeId> = cut.map(|other| self.cluster.nodes.members()[other].id).collect();
         let mut orders = vec![Order::Heal];
         if !cut.is_empty() {
@@ -162,27 +162,29 @@ impl Player {
             orders.push(Order::Set { fault: Fault::Cut, targets, way: None });
         }
         orders.extend(self.cluster.network.random_orders());
-        let followed = self.cluster.nodes.order(place, &orders);
-        followed.map_err(|why| format!("{} {why}", self.state.names()[place]))
+        let result = self.cluster.nodes.order(position, &orders);
+        result.map_err(|why| format!("{} {why}", self.state.names()[position]))
     }
 
     /// Shows browsers which nodes are connected, directly or through others.
-    fn show_parts(&mut self) {
-        let mut parts: Vec<Vec<usize>> = Vec::new();
-        for place in 0..self.state.names().len() {
-            let is_near = |part: &Vec<usize>| {
-                part.iter().any(|other| self.state.are_connected(place, *other))
+    fn show_partitions(&mut self) {
+        let mut groups: Vec<Vec<usize>> = Vec::new();
+        for position in 0..self.state.names().len() {
+            let is_connected = |group: &Vec<usize>| {
+                group.iter().any(|other| self.state.are_connected(position, *other))
             };
-            let (near, mut others): (Vec<_>, Vec<_>) = parts.into_iter().partition(is_near);
-            others.push(near.into_iter().flatten().chain([place]).collect());
-            parts = others;
+            let (connected, mut others): (Vec<_>, Vec<_>) =
+                groups.into_iter().partition(is_connected);
+            others.push(connected.into_iter().flatten().chain([position]).collect());
+            groups = others;
         }
         let members = self.cluster.nodes.members();
-        let ids = |part: Vec<usize>| part.into_iter().map(|place| members[place].id).collect();
-        let parts: Vec<Vec<NodeId>> = parts.into_iter().map(ids).collect();
+        let ids =
+            |group: Vec<usize>| group.into_iter().map(|position| members[position].id).collect();
+        let groups: Vec<Vec<NodeId>> = groups.into_iter().map(ids).collect();
         let all = self.cluster.ids();
         // A single group is not a partition.
-        if self.cluster.network.partition(parts, &all).is_err() {
+        if self.cluster.network.partition(groups, &all).is_err() {
             self.cluster.network.end_partition();
         }
         self.cluster.show();
@@ -190,31 +192,31 @@ impl Player {
 
     /// The nodes that may answer a request to this one. It serves reads itself, and forwards writes
     /// to the leader if it can reach it.
-    fn reach(&self, place: usize, request: &Request) -> Reach {
-        let name = &self.state.names()[place];
-        if !self.state.is_started(place) {
+    fn reach(&self, position: usize, request: &Request) -> Reach {
+        let name = &self.state.names()[position];
+        if !self.state.is_started(position) {
             return Reach::Nothing(format!("{name} is not started"));
         }
-        if !self.cluster.nodes.is_running(place) {
+        if !self.cluster.nodes.is_running(position) {
             return Reach::Nothing(format!("{name} has ended by itself"));
         }
         let is_change = matches!(request, Request::Set { .. });
         let others = (0..self.state.names().len()).filter(|other| {
-            *other != place
+            *other != position
                 && is_change
                 && self.state.is_started(*other)
-                && self.state.are_connected(place, *other)
+                && self.state.are_connected(position, *other)
         });
         let members = self.cluster.nodes.members();
-        let server = |place: usize| {
-            let member = members[place];
+        let server = |position: usize| {
+            let member = members[position];
             Server { address: member.address, id: Some(member.id) }
         };
-        Reach::Servers([place].into_iter().chain(others).map(server).collect())
+        Reach::Servers([position].into_iter().chain(others).map(server).collect())
     }
 }
 
 /// The exit status for an invalid line, as for wrong usage.
-const WRONG: u8 = 2;
+const INVALID_SCRIPT: u8 = 2;
 const DEFAULT_NODES: usize = 3;
 const START_LIMIT: Duration = Duration::from_secs(5);

@@ -35,13 +35,13 @@ impl Cluster {
 
     /// Adapts a client's timeouts to the pace.
     pub fn pace_client(&self, session: &mut Session) {
-        let (patience, retry_delay) = match self.nodes.pace() {
+        let (limit_factor, retry_delay) = match self.nodes.pace() {
             Pace::Normal => (1, Duration::ZERO),
             // Enough for an election and a few delayed retries. A person is waiting, too.
             Pace::Slow => (9, RETRY_DELAY),
             Pace::Frozen => (1, RETRY_DELAY),
         };
-        session.scale_limits(patience);
+        session.scale_limits(limit_factor);
         session.delay_retries(retry_delay);
     }
 
@@ -49,9 +49,9 @@ impl Cluster {
     ///
     /// # Errors
     /// If the node is not running.
-    pub fn session_with(&mut self, who: NodeRef) -> Result<(NodeId, Session), String> {
-        let (place, id) = self.awake(who)?;
-        let mut session = key::session(&[self.servers()[place]]).map_err(refused)?;
+    pub fn session_with(&mut self, node_ref: NodeRef) -> Result<(NodeId, Session), String> {
+        let (position, id) = self.find_unpaused(node_ref)?;
+        let mut session = key::session(&[self.servers()[position]]).map_err(refused)?;
         self.pace_client(&mut session);
         Ok((id, session))
     }
@@ -61,9 +61,13 @@ impl Cluster {
     ///
     /// # Errors
     /// If the node is not running, or does not lead.
-    pub fn propose(&mut self, who: NodeRef, command: Vec<u8>) -> Result<(NodeId, EntryId), String> {
-        let (place, id) = self.awake(who)?;
-        match self.nodes.propose(place, command) {
+    pub fn propose(
+        &mut self,
+        node_ref: NodeRef,
+        command: Vec<u8>,
+    ) -> Result<(NodeId, EntryId), String> {
+        let (position, id) = self.find_unpaused(node_ref)?;
+        match self.nodes.propose(position, command) {
             Ok(entry) => Ok((id, entry)),
             Err(OrderFailure::Rejected(reply)) => {
                 let why = reply.rsplit_once("; ").map_or(&*reply, |(why, _)| why);
@@ -73,12 +77,12 @@ impl Cluster {
         }
     }
 
-    fn awake(&mut self, who: NodeRef) -> Result<(usize, NodeId), String> {
-        let (place, id) = self.running(who)?;
+    fn find_unpaused(&mut self, node_ref: NodeRef) -> Result<(usize, NodeId), String> {
+        let (position, id) = self.running(node_ref)?;
         if self.paused.contains(&id) {
             return Err(refused(format_args!("node {id} is paused; resume {id} continues it")));
         }
-        Ok((place, id))
+        Ok((position, id))
     }
 }
 

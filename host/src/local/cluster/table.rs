@@ -11,8 +11,8 @@ impl Cluster {
     /// Formats a row per node, and a line per network fault.
     pub fn table(&mut self) -> String {
         let mut rows = vec![HEADING.map(str::to_owned)];
-        for place in 0..self.nodes.members().len() {
-            rows.push(self.row(place));
+        for position in 0..self.nodes.members().len() {
+            rows.push(self.row(position));
         }
         let mut lines = align(&rows);
         lines.extend(self.network.describe_faults());
@@ -21,17 +21,17 @@ impl Cluster {
         lines.join("\n")
     }
 
-    fn row(&mut self, place: usize) -> Row {
-        let node = self.nodes.members()[place];
+    fn row(&mut self, position: usize) -> Row {
+        let node = self.nodes.members()[position];
         let (id, address) = (node.id.to_string(), node.address.to_string());
         let without_answer = |role: &str, notes: &str| {
             [&id, &address, role, "", "", "", "", "", notes].map(str::to_owned)
         };
-        if self.nodes.is_removed(place) {
+        if self.nodes.is_removed(position) {
             return without_answer("down", &no_member(node.id));
         }
-        if !self.nodes.is_running(place) {
-            let ended = self.nodes.ended(place);
+        if !self.nodes.is_running(position) {
+            let ended = self.nodes.ended(position);
             let notes = ended.map_or_default(|status| format!("ended by itself ({status})"));
             return without_answer("down", &notes);
         }
@@ -39,7 +39,7 @@ impl Cluster {
         if self.paused.contains(&node.id) {
             return without_answer("paused", &cut);
         }
-        let Ok(status) = self.observer.status(place) else {
+        let Ok(status) = self.observer.status(position) else {
             return without_answer("does not answer", &cut);
         };
         let Status { role, term, leader, commit, applied, log_bytes, log_capacity, .. } = status;

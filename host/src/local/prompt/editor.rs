@@ -43,7 +43,7 @@ impl Source {
     }
 
     /// Updates the node ids for completion.
-    pub fn know(&mut self, nodes: &[NodeId]) {
+    pub fn set_node_ids(&mut self, nodes: &[NodeId]) {
         if let Self::Terminal(editor) = self
             && let Some(helper) = editor.helper_mut()
         {

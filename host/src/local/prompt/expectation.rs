@@ -43,12 +43,14 @@ impl Expectation {
         }
         match found {
             Ok(found) if found == *self => Ok(format!("ok: {}", self.describe())),
-            Ok(found) => {
-                Err(format!("failed: expected {}, but {}", self.wanted(), found.describe()))
-            }
+            Ok(found) => Err(format!(
+                "failed: expected {}, but {}",
+                self.describe_expected(),
+                found.describe()
+            )),
             Err(failure) => Err(format!(
                 "failed: expected {}, but it cannot be read: {}",
-                self.wanted(),
+                self.describe_expected(),
                 failure.why()
             )),
         }
@@ -65,7 +67,7 @@ impl Expectation {
         }
     }
 
-    fn wanted(&self) -> String {
+    fn describe_expected(&self) -> String {
         match self {
             Self::Integer(value) => value.to_string(),
             Self::Key(key, None) => format!("{} not to be set", printable(key)),

@@ -51,8 +51,8 @@ impl Read {
         leader(session)?;
         match self.ask(session) {
             Ok(answer) => {
-                let gap = if answer.contains('\n') { '\n' } else { ' ' };
-                Ok(format!("answered by node {id}:{gap}{answer}"))
+                let separator = if answer.contains('\n') { '\n' } else { ' ' };
+                Ok(format!("answered by node {id}:{separator}{answer}"))
             }
             Err(ReadError { message, has_timed_out: false }) => Err(message),
             Err(ReadError { has_timed_out: true, .. }) => Err(match leader(session)? {
@@ -67,7 +67,7 @@ impl Read {
             Self::Integer => session
                 .query(&<Query>::Integer, |answer| Some(value(&decode(answer)?)?.to_string())),
             Self::Value { key, query } => {
-                session.query(query, |answer| shown(key, &decode(answer)?))
+                session.query(query, |answer| format_value(key, &decode(answer)?))
             }
             Self::List(prefix) => return list(session, prefix),
         };
@@ -93,7 +93,7 @@ fn list(session: &Session, prefix: &str) -> Result<String, ReadError> {
     Ok(if lines.is_empty() { "no keys".to_owned() } else { lines.join("\n") })
 }
 
-fn shown(key: &str, answer: &Answer<'_>) -> Option<String> {
+fn format_value(key: &str, answer: &Answer<'_>) -> Option<String> {
     match answer {
         Answer::Value(Some(value)) => {
             Some(format!("{} = {}", printable(key.as_bytes()), printable(value)))

@@ -61,7 +61,7 @@ pub struct Form {
     /// Its operands.
     pub operands: &'static str,
     /// Its description.
-    pub does: &'static str,
+    pub description: &'static str,
 }
 
 /// The reason a line is invalid.
@@ -83,7 +83,7 @@ impl Request {
     pub fn parse(line: &str) -> Result<Self, RequestError> {
         let line = without_comment(line);
         let (verb, rest) = split_verb(line);
-        let alone = |request: Self, form| {
+        let without_operands = |request: Self, form| {
             if rest.is_empty() { Ok(request) } else { Err(LineError::Usage(form).into()) }
         };
         let words: Vec<&str> = rest.split_whitespace().collect();
@@ -105,20 +105,20 @@ impl Request {
             }
             "list" if rest.is_empty() => Ok(Self::Read(Read::List(String::new()))),
             "list" => Ok(Self::Read(Read::List(commands::only_word(rest, "list [PREFIX]")?))),
-            "retry" => alone(Self::Retry, "retry"),
-            "status" => alone(Self::Status, "status"),
-            "kill" => Ok(Self::Act(Action::Kill(who(rest, "kill ID")?))),
-            "stop" => Ok(Self::Act(Action::Stop(who(rest, "stop ID")?))),
-            "restart" => Ok(Self::Act(Action::Restart(who(rest, "restart ID")?))),
-            "pause" => Ok(Self::Act(Action::Pause(who(rest, "pause ID")?))),
-            "resume" => Ok(Self::Act(Action::Resume(who(rest, "resume ID")?))),
+            "retry" => without_operands(Self::Retry, "retry"),
+            "status" => without_operands(Self::Status, "status"),
+            "kill" => Ok(Self::Act(Action::Kill(parse_node(rest, "kill ID")?))),
+            "stop" => Ok(Self::Act(Action::Stop(parse_node(rest, "stop ID")?))),
+            "restart" => Ok(Self::Act(Action::Restart(parse_node(rest, "restart ID")?))),
+            "pause" => Ok(Self::Act(Action::Pause(parse_node(rest, "pause ID")?))),
+            "resume" => Ok(Self::Act(Action::Resume(parse_node(rest, "resume ID")?))),
             "partition" => Ok(Self::Act(Action::Partition(groups(rest)?))),
             "cut" => Ok(Self::Act(Action::Cut(link(rest, CUT_FORMS)?))),
             "mend" => Ok(Self::Act(Action::Mend(link(rest, MEND_FORMS)?))),
             "loss" => Ok(Self::Act(Action::Loss(rest.parse()?))),
             "duplicate" => Ok(Self::Act(Action::Duplicate(rest.parse()?))),
             "delay" => Ok(Self::Act(Action::Delay(rest.parse()?))),
-            "heal" => alone(Self::Act(Action::Heal), "heal"),
+            "heal" => without_operands(Self::Act(Action::Heal), "heal"),
             "pace" => {
                 let pace = Pace::named(rest).ok_or(LineError::Usage(PACE_FORMS))?;
                 Ok(Self::Act(Action::Pace(pace)))
@@ -129,7 +129,7 @@ impl Request {
             },
             "on" => {
                 let (node, text) = split_verb(rest);
-                let node = who(node, ON_FORM)?;
+                let node = parse_node(node, ON_FORM)?;
                 match Self::parse_inner(text, ON_FORM)? {
                     Self::Change(command) | Self::Sum(.., command) => {
                         Ok(Self::On { node, text: text.to_owned(), command })
@@ -138,19 +138,19 @@ impl Request {
                     _ => Err(LineError::Usage(ON_FORM).into()),
                 }
             }
-            "check" => alone(Self::Act(Action::Check), "check"),
+            "check" => without_operands(Self::Act(Action::Check), "check"),
             EXPECT if words == ["no", LEADER] => Ok(Self::Act(Action::ExpectNoLeader)),
             EXPECT => Ok(Self::Expect(Expectation::parse(rest)?)),
-            "members" => alone(Self::Act(Action::Members), "members"),
+            "members" => without_operands(Self::Act(Action::Members), "members"),
             "transfer" if rest.is_empty() => Ok(Self::Act(Action::Transfer(None))),
-            "transfer" => Ok(Self::Act(Action::Transfer(Some(who(rest, "transfer [ID]")?)))),
-            "join" => alone(Self::Act(Action::Join), "join"),
-            "remove" => Ok(Self::Act(Action::Remove(who(rest, "remove ID")?))),
-            "promote" => Ok(Self::Act(Action::Promote(who(rest, "promote ID")?))),
-            "demote" => Ok(Self::Act(Action::Demote(who(rest, "demote ID")?))),
-            "recover" => Ok(Self::Act(Action::Recover(who(rest, "recover ID")?))),
+            "transfer" => Ok(Self::Act(Action::Transfer(Some(parse_node(rest, "transfer [ID]")?)))),
+            "join" => without_operands(Self::Act(Action::Join), "join"),
+            "remove" => Ok(Self::Act(Action::Remove(parse_node(rest, "remove ID")?))),
+            "promote" => Ok(Self::Act(Action::Promote(parse_node(rest, "promote ID")?))),
+            "demote" => Ok(Self::Act(Action::Demote(parse_node(rest, "demote ID")?))),
+            "recover" => Ok(Self::Act(Action::Recover(parse_node(rest, "recover ID")?))),
             "help" | "?" => help(rest),
-            "quit" | "exit" => alone(Self::Quit, "quit"),
+            "quit" | "exit" => without_operands(Self::Quit, "quit"),
             _ => match parse_integer_line(line)? {
                 IntegerLine::Change(command) => Ok(Self::Change(command)),
                 IntegerLine::Get => Ok(Self::Read(Read::Integer)),
@@ -177,7 +177,7 @@ fn sum(left: &str, right: &str) -> Result<Request, RequestError> {
     Ok(Request::Sum(left, right, encode(&Command::Sum(left, right))))
 }
 
-fn who(rest: &str, form: &'static str) -> Result<NodeRef, RequestError> {
+fn parse_node(rest: &str, form: &'static str) -> Result<NodeRef, RequestError> {
     if rest.is_empty() || rest.contains(char::is_whitespace) {
         return Err(LineError::Usage(form).into());
     }
@@ -193,7 +193,8 @@ fn groups(rest: &str) -> Result<Vec<Vec<NodeRef>>, RequestError> {
     const FORM: &str = "partition A,B | C";
     let group = |group: &str| {
         let ids = group.split([',', ' ', '\t']).filter(|id| !id.is_empty());
-        let ids = ids.map(|id| who(id, FORM)).collect::<Result<Vec<NodeRef>, RequestError>>()?;
+        let ids =
+            ids.map(|id| parse_node(id, FORM)).collect::<Result<Vec<NodeRef>, RequestError>>()?;
         if ids.is_empty() { Err(LineError::Usage(FORM).into()) } else { Ok(ids) }
     };
     rest.split('|').map(group).collect()
@@ -204,7 +205,7 @@ fn link(rest: &str, form: &'static str) -> Result<Link, RequestError> {
     let ends = one_way.or_else(|| rest.split_once(char::is_whitespace));
     let (from, to) = ends.ok_or(LineError::Usage(form))?;
     // Punctuation comes from another arrow or separator, such as `1->2`, and not from a bad id.
-    let end = |end: &str| match who(end.trim(), form) {
+    let end = |end: &str| match parse_node(end.trim(), form) {
         Err(_) if end.contains(|it: char| !it.is_alphanumeric() && !it.is_whitespace()) => {
             Err(LineError::Usage(form).into())
         }
@@ -308,8 +309,8 @@ const EXPECT: &str = "expect";
 /// The word that refers to the current leader in place of an id.
 pub const LEADER: &str = "leader";
 
-const fn form(verb: &'static str, operands: &'static str, does: &'static str) -> Form {
-    Form { verb, operands, does }
+const fn form(verb: &'static str, operands: &'static str, description: &'static str) -> Form {
+    Form { verb, operands, description }
 }
 
 const ON_FORM: &str = "on ID COMMAND, where the command is add, sub, mul, set, del, get or list";

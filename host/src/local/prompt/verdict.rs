@@ -6,7 +6,7 @@ use super::request::Request;
 use crate::local::cluster::Action;
 use crate::text::print::complain;
 
-/// The first line of each kind that has gone wrong.
+/// The first failed line and the first invalid one.
 #[derive(Default)]
 pub struct Verdict {
     lines: u64,
@@ -30,7 +30,7 @@ impl Verdict {
     }
 
     /// Reads and writes may fail, since scripts provoke that. After a failed action, the rest of
-    /// the script would test another situation than it describes.
+    /// the script would not test the situation that it describes.
     pub fn on_failed(&mut self, request: &Request) {
         let is_read = *request == Request::Act(Action::Members);
         if !is_read && matches!(request, Request::Expect(_) | Request::Act(_) | Request::Now(_)) {

@@ -152,12 +152,12 @@ fn words(line: &str) -> Result<Vec<String>, String> {
 fn in_one_line(error: &str) -> String {
     let lines = error.lines().map(str::trim).filter(|line| !line.is_empty());
     let lines = lines.take_while(|line| !line.starts_with("Usage:"));
-    let mut said = String::new();
+    let mut joined = String::new();
     for line in lines {
-        let joint = if said.is_empty() || said.ends_with(':') { " " } else { "; " };
-        said = format!("{said}{joint}{}", line.trim_start_matches("error: "));
+        let separator = if joined.is_empty() || joined.ends_with(':') { " " } else { "; " };
+        joined = format!("{joined}{separator}{}", line.trim_start_matches("error: "));
     }
-    said.trim().to_owned()
+    joined.trim().to_owned()
 }
 
 fn seconds(text: &str) -> Result<Duration, String> {
@@ -178,8 +178,8 @@ fn message(text: &str) -> Result<Map<String, Value>, String> {
 }
 
 /// Includes the invisible characters that come with pasted text.
-fn is_space(letter: char) -> bool {
-    letter.is_whitespace() || ['\u{feff}', '\u{200b}'].contains(&letter)
+fn is_space(character: char) -> bool {
+    character.is_whitespace() || ['\u{feff}', '\u{200b}'].contains(&character)
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ pub fn read(path: &Path) -> Result<Vec<String>, String> {
 }
 
 /// The default names.
-pub fn usual(count: usize) -> Vec<String> {
+pub fn defaults(count: usize) -> Vec<String> {
     (1..=count).map(|number| format!("node-{number}")).collect()
 }
 
@@ -118,7 +118,7 @@ mod tests {
         for text in ["", "nodes:", "node: node-1", "node-1 node-2"] {
             assert_eq!(names(text), Err(none.to_owned()), "{text}");
         }
-        let many = format!("nodes: {}", usual(33).join(" "));
+        let many = format!("nodes: {}", defaults(33).join(" "));
         assert_eq!(names(&many), Err(":1: a cluster has at most 32 nodes".to_owned()));
         let missing = read(Path::new("/nowhere/three.conf")).unwrap_err();
         assert!(missing.starts_with("/nowhere/three.conf: "), "{missing}");

@@ -20,8 +20,8 @@ use crate::text::print::print;
 /// A script's requests. Each is numbered, and answered with one line on standard output.
 #[derive(Default)]
 pub struct Requests {
-    asked: u64,
-    under_way: VecDeque<JoinHandle<()>>,
+    count: u64,
+    in_flight: VecDeque<JoinHandle<()>>,
     /// The completion of each node's last `set`. Later ones wait for it, to keep the script's
     /// order.
     last_sets: Vec<(usize, Gate)>,
@@ -37,42 +37,44 @@ pub enum Reach {
 
 impl Requests {
     /// Sends a request to the node at this position, and waits for the answer if `waits`.
-    pub fn ask(&mut self, place: usize, request: Request, reach: Reach, waits: bool) {
-        self.asked += 1;
-        let number = self.asked;
-        if self.under_way.len() >= MAX_CONCURRENT
-            && let Some(first) = self.under_way.pop_front()
+    pub fn ask(&mut self, position: usize, request: Request, reach: Reach, waits: bool) {
+        self.count += 1;
+        let number = self.count;
+        if self.in_flight.len() >= MAX_CONCURRENT
+            && let Some(first) = self.in_flight.pop_front()
         {
             finish(first);
         }
-        let before = self.last_sets.iter().find(|(node, _)| *node == place);
-        let before = before.map(|(_, gate)| gate.clone());
-        let end = Gate::default();
+        let previous_set = self.last_sets.iter().find(|(node, _)| *node == position);
+        let previous_set = previous_set.map(|(_, gate)| gate.clone());
+        let done = Gate::default();
         if matches!(request, Request::Set { .. }) {
-            self.last_sets.retain(|(node, _)| *node != place);
-            self.last_sets.push((place, end.clone()));
+            self.last_sets.retain(|(node, _)| *node != position);
+            self.last_sets.push((position, done.clone()));
         }
-        let asked = Instant::now();
-        let answering = thread::spawn(move || {
+        let sent_at = Instant::now();
+        let worker = thread::spawn(move || {
             // The gate opens even after a panic.
-            let _opens = DropGuard::new(end, Gate::open);
+            let _opens = DropGuard::new(done, Gate::open);
             let answer = match reach {
-                Reach::Servers(servers) => answer(&request, &servers, asked, before.as_ref()),
+                Reach::Servers(servers) => {
+                    answer(&request, &servers, sent_at, previous_set.as_ref())
+                }
                 Reach::Nothing(why) => Err(why),
             };
             // The script loop notices a closed output.
             let _printed = print(&line(number, &request, answer));
             // A `set` that gave up must not let later ones overtake its predecessor.
-            if let (Request::Set { .. }, Some(before)) = (&request, before) {
-                before.wait(Duration::MAX);
+            if let (Request::Set { .. }, Some(previous_set)) = (&request, previous_set) {
+                previous_set.wait(Duration::MAX);
             }
         });
-        if waits { finish(answering) } else { self.under_way.push_back(answering) }
+        if waits { finish(worker) } else { self.in_flight.push_back(worker) }
     }
 
     /// Waits for all answers.
     pub fn finish(&mut self) {
-        self.under_way.drain(..).for_each(finish);
+        self.in_flight.drain(..).for_each(finish);
     }
 }
 
@@ -80,21 +82,22 @@ impl Requests {
 fn answer(
     request: &Request,
     servers: &[Server<SocketAddr>],
-    asked: Instant,
-    before: Option<&Gate>,
+    sent_at: Instant,
+    previous_set: Option<&Gate>,
 ) -> Result<String, String> {
-    let (limit, turn) = match request {
-        Request::Get { .. } => (GET_LIMIT, GET_TURN),
-        Request::Set { .. } => (SET_LIMIT, SET_TURN),
+    let (limit, queue_limit) = match request {
+        Request::Get { .. } => (GET_LIMIT, GET_QUEUE_LIMIT),
+        Request::Set { .. } => (SET_LIMIT, SET_QUEUE_LIMIT),
     };
-    if before.is_some_and(|before| !before.wait(turn)) {
-        let seconds = turn.as_secs();
+    if previous_set.is_some_and(|previous_set| !previous_set.wait(queue_limit)) {
+        let seconds = queue_limit.as_secs();
         return Err(format!(
             "not sent: an earlier set on this node got no answer within {seconds} s"
         ));
     }
     let mut session = key::session(servers).map_err(|error| error.to_string())?;
-    session.limit(in_tenths(limit.saturating_sub(asked.elapsed()).max(limit - turn)));
+    session
+        .limit(round_to_tenths(limit.saturating_sub(sent_at.elapsed()).max(limit - queue_limit)));
     let mut client = Client::new(session);
     match request {
         Request::Get { key } => match client.value(key) {
@@ -112,7 +115,7 @@ fn answer(
 }
 
 /// Rounds the limit, since error messages show it.
-fn in_tenths(limit: Duration) -> Duration {
+fn round_to_tenths(limit: Duration) -> Duration {
     Duration::from_secs_f64((limit.as_secs_f64() * 10.0).round() / 10.0)
 }
 
@@ -135,8 +138,8 @@ fn line(number: u64, request: &Request, answer: Result<String, String>) -> Strin
     }
 }
 
-fn finish(answering: JoinHandle<()>) {
-    if answering.join().is_err() {
+fn finish(worker: JoinHandle<()>) {
+    if worker.join().is_err() {
         log::error!("a request was not answered: its thread panicked");
     }
 }
@@ -147,10 +150,10 @@ struct Gate(Arc<(Mutex<bool>, Condvar)>);
 
 impl Gate {
     /// Returns whether the gate opened in time.
-    fn wait(&self, longest: Duration) -> bool {
+    fn wait(&self, limit: Duration) -> bool {
         let (is_open, opened) = &*self.0;
         let is_open = is_open.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = opened.wait_timeout_while(is_open, longest, |is_open| !*is_open);
+        let waited = opened.wait_timeout_while(is_open, limit, |is_open| !*is_open);
         *waited.unwrap_or_else(PoisonError::into_inner).0
     }
 
@@ -165,6 +168,6 @@ impl Gate {
 const GET_LIMIT: Duration = Duration::from_millis(2500);
 const SET_LIMIT: Duration = Duration::from_millis(4500);
 /// The part of that limit spent waiting for the node's earlier writes.
-const GET_TURN: Duration = Duration::from_secs(2);
-const SET_TURN: Duration = Duration::from_secs(4);
+const GET_QUEUE_LIMIT: Duration = Duration::from_secs(2);
+const SET_QUEUE_LIMIT: Duration = Duration::from_secs(4);
 const MAX_CONCURRENT: usize = 64;

@@ -57,8 +57,8 @@ impl Source {
     /// If reading fails.
     pub fn next(&mut self) -> io::Result<Option<Line>> {
         match self {
-            Self::File(name, lines) => Ok(lines.next().map(|(before, text)| {
-                let at = format!("{name}{}: ", before + 1);
+            Self::File(name, lines) => Ok(lines.next().map(|(index, text)| {
+                let at = format!("{name}{}: ", index + 1);
                 Line { at, text: Ok(text) }
             })),
             Self::Pipe(input, count) => {
@@ -86,7 +86,7 @@ impl Source {
 
 /// Checks all lines up to the one that ends the script.
 fn check(name: &str, lines: &[String], mut state: State) -> Result<(), String> {
-    let (mut wrong, mut is_empty, mut has_quit) = (Vec::new(), true, false);
+    let (mut errors, mut is_empty, mut has_quit) = (Vec::new(), true, false);
     for (number, line) in (1..).zip(lines) {
         let step = state.read(line);
         is_empty &= step == Ok(None);
@@ -96,17 +96,17 @@ fn check(name: &str, lines: &[String], mut state: State) -> Result<(), String> {
                 break;
             }
             Ok(_) => {}
-            Err(why) => wrong.push(format!("{name}{number}: {why}")),
+            Err(why) => errors.push(format!("{name}{number}: {why}")),
         }
     }
     if state.is_in_comment() && !has_quit {
-        wrong.push(format!("{name} a comment begins with /* and never ends"));
+        errors.push(format!("{name} a comment begins with /* and never ends"));
     } else if is_empty {
         return Err(format!("{name} the script has no commands"));
     }
-    if wrong.is_empty() {
+    if errors.is_empty() {
         return Ok(());
     }
-    wrong.push("nothing was started".to_owned());
-    Err(wrong.join("\n"))
+    errors.push("nothing was started".to_owned());
+    Err(errors.join("\n"))
 }

@@ -37,7 +37,7 @@ pub enum Step {
     /// The partitions have changed.
     Cut,
     /// Print this.
-    Say(String),
+    Print(String),
     /// Show this note to the user, apart from the answers.
     Note(String),
     /// Stop.
@@ -82,7 +82,7 @@ impl State {
     /// If it is invalid, or impossible in the current state. Nothing has changed.
     pub fn read(&mut self, line: &str) -> Result<Option<Step>, String> {
         let line = self.comments.strip(line);
-        Command::parse(&line)?.map(|command| self.take(command)).transpose()
+        Command::parse(&line)?.map(|command| self.apply(command)).transpose()
     }
 
     /// Whether the lines so far leave a `/*` comment open.
@@ -94,85 +94,85 @@ impl State {
     ///
     /// # Errors
     /// If it is impossible in the current state. Nothing has changed.
-    fn take(&mut self, command: Command) -> Result<Step, String> {
+    fn apply(&mut self, command: Command) -> Result<Step, String> {
         Ok(match command {
             Command::Start { node, no_wait } => {
-                let place = self.place(&node)?;
-                if std::mem::replace(&mut self.are_started[place], true) {
+                let position = self.position(&node)?;
+                if std::mem::replace(&mut self.are_started[position], true) {
                     return Err(format!("{node} is already started"));
                 }
-                Step::Start(place, !no_wait)
+                Step::Start(position, !no_wait)
             }
             Command::Get { node, key, wait } => {
-                Step::Ask(self.place(&node)?, Request::Get { key }, wait)
+                Step::Ask(self.position(&node)?, Request::Get { key }, wait)
             }
             Command::Set { node, key, value, wait } => {
-                Step::Ask(self.place(&node)?, Request::Set { key, value }, wait)
+                Step::Ask(self.position(&node)?, Request::Set { key, value }, wait)
             }
             Command::Wait { time } => Step::Pause(time),
             Command::FailNode { node } => {
-                let place = self.place(&node)?;
-                if !self.are_started[place] {
+                let position = self.position(&node)?;
+                if !self.are_started[position] {
                     return Err(format!("{node} cannot fail, since it is not started"));
                 }
-                let others = (0..self.names.len()).filter(|other| *other != place).collect();
-                self.part(failure_partition(&node), [vec![place], others])
+                let others = (0..self.names.len()).filter(|other| *other != position).collect();
+                self.add_partition(failure_partition(&node), [vec![position], others])
                     .unwrap_or_else(|_| Step::Note(format!("{node} has already failed")))
             }
             Command::RecoverNode { node, .. } => {
-                self.place(&node)?;
-                self.join(&failure_partition(&node))
+                self.position(&node)?;
+                self.remove_partition(&failure_partition(&node))
                     .unwrap_or_else(|| Step::Note(format!("{node} has not failed")))
             }
             Command::CreatePartition { name, partition, partition2 } => {
                 let sides = self.sides(&partition, &partition2)?;
-                self.part(name, sides)?
+                self.add_partition(name, sides)?
             }
-            Command::RemovePartition { name, .. } => {
-                self.join(&name).ok_or_else(|| format!("there is no partition {name}"))?
-            }
+            Command::RemovePartition { name, .. } => self
+                .remove_partition(&name)
+                .ok_or_else(|| format!("there is no partition {name}"))?,
             Command::ShowPartitions { include_failed_nodes } => {
-                Step::Say(self.shown(include_failed_nodes))
+                Step::Print(self.describe_partitions(include_failed_nodes))
             }
             Command::SendMsg { message } => self.deliver(&message)?,
             // Partitioned messages are dropped, so nothing is ever queued.
-            Command::ShowQueue { .. } => Step::Say("No messages in message queue.".to_owned()),
+            Command::ShowQueue { .. } => Step::Print("No messages in message queue.".to_owned()),
             Command::Quit => Step::Quit,
-            Command::Help(text) => Step::Say(text),
+            Command::Help(text) => Step::Print(text),
         })
     }
 
     /// Whether the node at this position has been started.
-    pub fn is_started(&self, place: usize) -> bool {
-        self.are_started[place]
+    pub fn is_started(&self, position: usize) -> bool {
+        self.are_started[position]
     }
 
     /// Whether no partition separates these two.
     pub fn are_connected(&self, one: usize, other: usize) -> bool {
-        let parts = |[left, right]: &[Vec<usize>; 2]| {
+        let separates = |[left, right]: &[Vec<usize>; 2]| {
             left.contains(&one) && right.contains(&other)
                 || left.contains(&other) && right.contains(&one)
         };
-        !self.partitions.iter().any(|partition| parts(&partition.sides))
+        !self.partitions.iter().any(|partition| separates(&partition.sides))
     }
 
-    fn place(&self, name: &str) -> Result<usize, String> {
-        let place = self.names.iter().position(|other| other == name);
-        place.ok_or_else(|| format!("there is no node {name:?}, only {}", self.names.join(", ")))
+    fn position(&self, name: &str) -> Result<usize, String> {
+        let position = self.names.iter().position(|other| other == name);
+        position.ok_or_else(|| format!("there is no node {name:?}, only {}", self.names.join(", ")))
     }
 
-    fn places(&self, names: &[String]) -> Result<Vec<usize>, String> {
-        names.iter().map(|name| self.place(name)).collect()
+    fn positions(&self, names: &[String]) -> Result<Vec<usize>, String> {
+        names.iter().map(|name| self.position(name)).collect()
     }
 
     /// Both sides of a partition. The second defaults to all other nodes.
     fn sides(&self, first: &[String], second: &[String]) -> Result<[Vec<usize>; 2], String> {
-        let first = self.places(first)?;
+        let first = self.positions(first)?;
         let second = match second {
-            [] => (0..self.names.len()).filter(|place| !first.contains(place)).collect(),
-            named => self.places(named)?,
+            [] => (0..self.names.len()).filter(|position| !first.contains(position)).collect(),
+            named => self.positions(named)?,
         };
-        if let Some(both) = first.iter().find(|place| second.contains(place)) {
+        if let Some(both) = first.iter().find(|position| second.contains(position)) {
             return Err(format!("{} is on both sides", self.names[*both]));
         }
         if second.is_empty() {
@@ -181,7 +181,7 @@ impl State {
         Ok([first, second])
     }
 
-    fn part(&mut self, name: String, sides: [Vec<usize>; 2]) -> Result<Step, String> {
+    fn add_partition(&mut self, name: String, sides: [Vec<usize>; 2]) -> Result<Step, String> {
         if self.partitions.iter().any(|other| other.name == name) {
             return Err(format!("partition {name} already exists"));
         }
@@ -189,16 +189,17 @@ impl State {
         Ok(Step::Cut)
     }
 
-    fn join(&mut self, name: &str) -> Option<Step> {
-        let place = self.partitions.iter().position(|partition| partition.name == name)?;
-        self.partitions.remove(place);
+    fn remove_partition(&mut self, name: &str) -> Option<Step> {
+        let position = self.partitions.iter().position(|partition| partition.name == name)?;
+        self.partitions.remove(position);
         Some(Step::Cut)
     }
 
-    fn shown(&self, has_failed: bool) -> String {
-        let is_shown = |it: &&Partition| has_failed || !it.name.starts_with(FAILURE);
-        let side = |places: &[usize]| {
-            let names: Vec<&str> = places.iter().map(|place| self.names[*place].as_str()).collect();
+    fn describe_partitions(&self, includes_failed: bool) -> String {
+        let is_shown = |it: &&Partition| includes_failed || !it.name.starts_with(FAILURE);
+        let side = |positions: &[usize]| {
+            let names: Vec<&str> =
+                positions.iter().map(|position| self.names[*position].as_str()).collect();
             names.join(", ")
         };
         let line = |Partition { name, sides: [first, second] }: &Partition| {
@@ -218,12 +219,12 @@ impl State {
             None => Err(format!("the message has no {name:?}")),
         };
         let (node, kind) = (text("destination")?, text("type")?);
-        let place = self.place(&node)?;
+        let position = self.position(&node)?;
         Ok(match kind.as_str() {
-            "get" => Step::Ask(place, Request::Get { key: text("key")? }, false),
+            "get" => Step::Ask(position, Request::Get { key: text("key")? }, false),
             "set" => {
                 let (key, value) = (text("key")?, text("value")?);
-                Step::Ask(place, Request::Set { key, value }, false)
+                Step::Ask(position, Request::Set { key, value }, false)
             }
             _ => Step::Note(format!(
                 "{node} ignores messages of type {kind:?}: it knows get and set"
@@ -250,14 +251,14 @@ mod tests {
     }
 
     fn take(state: &mut State, line: &str) -> Result<Step, String> {
-        state.take(Command::parse(line)?.unwrap())
+        state.apply(Command::parse(line)?.unwrap())
     }
 
     /// Which nodes each node reaches.
     fn reached(state: &State) -> [String; 5] {
         std::array::from_fn(|one| {
             let reached = (0..5).filter(|other| *other != one && state.are_connected(one, *other));
-            reached.map(|place| char::from(b'1' + u8::try_from(place).unwrap())).collect()
+            reached.map(|position| char::from(b'1' + u8::try_from(position).unwrap())).collect()
         })
     }
 
@@ -275,17 +276,17 @@ mod tests {
         assert_eq!(reached(&state), ["2", "1", "", "", ""]);
         let shown = "Partition 'P'\n  Nodes 1: node-1, node-2\n  Nodes 2: node-3, node-4, node-5\n\
                      Partition 'Q'\n  Nodes 1: node-3\n  Nodes 2: node-4";
-        assert_eq!(take(&mut state, "show_partitions"), Ok(Step::Say(shown.to_owned())));
+        assert_eq!(take(&mut state, "show_partitions"), Ok(Step::Print(shown.to_owned())));
         assert_matches!(
             take(&mut state, "show_partitions -f"),
-            Ok(Step::Say(text)) if text.contains("\nPartition '#fail-node-5#'\n")
+            Ok(Step::Print(text)) if text.contains("\nPartition '#fail-node-5#'\n")
         );
         take(&mut state, "remove_partition -n P").unwrap();
         assert_eq!(reached(&state), ["234", "134", "12", "12", ""]);
         take(&mut state, "recover_node -n node-5 -d").unwrap();
         take(&mut state, "remove_partition -n Q").unwrap();
         assert_eq!(reached(&state), ["2345", "1345", "1245", "1235", "1234"]);
-        assert_eq!(take(&mut state, "show_partitions"), Ok(Step::Say("No partitions.".into())));
+        assert_eq!(take(&mut state, "show_partitions"), Ok(Step::Print("No partitions.".into())));
     }
 
     #[test]
