@@ -59,8 +59,8 @@ fn run_command_line() -> ExitCode {
         // A process can enter a namespace only while it has a single thread.
         return arguments.run();
     }
-    logging::start(log, usual_level(&action));
-    if let Err(error) = take_keys(&action, key_file, allow_readable_secrets) {
+    logging::start(log, default_log_level(&action));
+    if let Err(error) = load_keys(&action, key_file, allow_readable_secrets) {
         let status = match &action {
             Action::Health(arguments) => arguments.fail(&error),
             _ => failed(format_args!("error: {error}")),
@@ -76,7 +76,7 @@ fn run_command_line() -> ExitCode {
     status
 }
 
-fn take_keys(action: &Action, file: Option<PathBuf>, allow_readable: bool) -> io::Result<()> {
+fn load_keys(action: &Action, file: Option<PathBuf>, allow_readable: bool) -> io::Result<()> {
     match action {
         Action::Init(arguments) if arguments.from_config => key::init(file, allow_readable),
         Action::Init(_) | Action::Join(_) | Action::Config(_) if file.is_some() => {
@@ -97,30 +97,30 @@ fn run(action: Action) -> ExitCode {
             }
             let cluster = cluster::start(&arguments);
             let served = cluster.and_then(|(cluster, leader)| Prompt::new(cluster).serve(leader));
-            // A script has not passed even if only its reader has gone.
+            // A script that was cut short has not passed, even if the cause is a closed output.
             served.unwrap_or_else(|error| failed(format_args!("error: {error}")))
         }
         #[cfg(feature = "bench")]
         Action::Bench(arguments) => {
             arguments.check().unwrap_or_else(|why| cli::refuse("bench", why));
-            end(bench::run(&arguments))
+            exit_code(bench::run(&arguments))
         }
         #[cfg(feature = "bench")]
-        Action::Floor(arguments) => end(bench::floor::run(&arguments)),
+        Action::Floor(arguments) => exit_code(bench::floor::run(&arguments)),
         Action::Node(arguments) => {
             let timing = arguments.check().unwrap_or_else(|why| cli::refuse("node", why));
             let adopted = arguments.file.map_or(Ok(()), ConfigFile::adopt);
-            end(adopted.and_then(|()| node::run(&arguments, timing)))
+            exit_code(adopted.and_then(|()| node::run(&arguments, timing)))
         }
-        Action::Init(arguments) => end(setup::init::run(&arguments)),
+        Action::Init(arguments) => exit_code(setup::init::run(&arguments)),
         Action::Join(arguments) => {
             arguments.check().unwrap_or_else(|why| cli::refuse("join", why));
-            end(setup::join::run(&arguments))
+            exit_code(setup::join::run(&arguments))
         }
-        Action::Invite => end(setup::invitation::run()),
+        Action::Invite => exit_code(setup::invitation::run()),
         Action::Config(arguments) => setup::config::run(&arguments),
         #[cfg(feature = "zeromq")]
-        Action::ZeromqNode(arguments) => end(exercises::broker::run(&arguments)),
+        Action::ZeromqNode(arguments) => exit_code(exercises::broker::run(&arguments)),
         Action::Client(arguments) => client::run(&arguments),
         Action::Health(arguments) => operate::health::run(&arguments),
         Action::Hold(arguments) => hold::run(&arguments),
@@ -128,16 +128,16 @@ fn run(action: Action) -> ExitCode {
         #[cfg(all(linux, feature = "service"))]
         Action::Service(arguments) => service::run(&arguments),
         Action::IsLeader(arguments) => exercises::is_leader::run(&arguments),
-        Action::Key(arguments) => end(setup::key::run(&arguments)),
+        Action::Key(arguments) => exit_code(setup::key::run(&arguments)),
         #[cfg(feature = "http")]
-        Action::Certificates(arguments) => end(setup::certificates::run(&arguments)),
+        Action::Certificates(arguments) => exit_code(setup::certificates::run(&arguments)),
         Action::Inspect(arguments) => operate::inspect::run(&arguments),
         Action::Recover(arguments) => operate::recover::run(&arguments),
         Action::Backup(arguments) => operate::backup::run(&arguments),
         #[cfg(feature = "etcd")]
         Action::Import(arguments) => operate::import::run(&arguments),
         Action::Restore(arguments) => operate::restore::run(&arguments),
-        Action::Resume(arguments) => end(operate::resume::run(&arguments)),
+        Action::Resume(arguments) => exit_code(operate::resume::run(&arguments)),
         Action::Status(arguments) => operate::status::run(&arguments),
         Action::Member(arguments) => operate::member::run(&arguments),
         #[cfg(unix)]
@@ -145,14 +145,14 @@ fn run(action: Action) -> ExitCode {
         Action::Transfer(arguments) => operate::member::transfer(&arguments),
         Action::Upgrade(arguments) => operate::upgrade::run(&arguments),
         Action::Completions(arguments) => manual::complete(&arguments),
-        Action::Manual(arguments) => end(manual::write(&arguments)),
+        Action::Manual(arguments) => exit_code(manual::write(&arguments)),
         #[cfg(linux)]
         Action::Guard(arguments) => arguments.run(),
     }
 }
 
 /// A prompt shares its terminal with the log of its nodes.
-const fn usual_level(action: &Action) -> LevelFilter {
+const fn default_log_level(action: &Action) -> LevelFilter {
     match action {
         Action::Cluster(_) => LevelFilter::Error,
         #[cfg(feature = "zeromq")]
@@ -196,7 +196,7 @@ const fn usual_level(action: &Action) -> LevelFilter {
     }
 }
 
-fn end(result: io::Result<()>) -> ExitCode {
+fn exit_code(result: io::Result<()>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         // The reader of standard output is gone: that is not a failure.

@@ -60,12 +60,10 @@ use console::{Outcome, Request};
 
 type Member = Handle<Store>;
 
-/// Runs a node until its console ends, if it has one, or a signal asks for its end. In both cases a
-/// leader hands over first.
+/// Runs a node until its console ends or a signal stops it. Either way, a leader hands over first.
 ///
 /// # Errors
-/// When the nodes are not found, the address stays in use, the node cannot go on, or the console not
-/// be read or written.
+/// If the nodes cannot be resolved, the address stays in use, the node fails, or console I/O fails.
 pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
     if arguments.check {
         return arguments.check_start();
@@ -77,9 +75,9 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
         let server = || arguments.apply_to_witness(Server::witness());
         let Some(opened) = open(arguments, timing, server)? else { return Ok(()) };
         #[cfg(feature = "http")]
-        let _gateway = opened.answer_http(arguments, None)?;
+        let _gateway = opened.serve_http(arguments, None)?;
         let Opened { mut steps, faults, .. } = opened;
-        return run_alone(arguments, &mut steps, faults);
+        return run_without_console(arguments, &mut steps, faults);
     }
     let (init, capacity) = (arguments.init.clone(), arguments.limits.capacity());
     let memory = memory::available();
@@ -91,12 +89,12 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
             .restoring_in_background(4 << 20, heap::keep_trimmed)
     };
     let server = || {
-        let again = init.clone();
+        let initial = init.clone();
         arguments
-            .apply(Server::new(store(&init)), move || store(&again))
+            .apply(Server::new(store(&init)), move || store(&initial))
             .waiting(Watches::default())
             .describe(commands::describe_bytes)
-            // Restoring them would triple the memory of a large store.
+            // Verifying snapshots by restoring them would triple the memory of a large store.
             .trust_snapshots()
             .compare_snapshots(Duration::from_secs(60))
     };
@@ -109,7 +107,7 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
         return Ok(());
     }
     #[cfg(feature = "http")]
-    let _gateway = opened.answer_http(arguments, Some(opened.steps.handle()))?;
+    let _gateway = opened.serve_http(arguments, Some(opened.steps.handle()))?;
     let Opened { mut steps, faults, roster, .. } = opened;
     memory.iter().try_for_each(|memory| memory::watch(steps.handle(), *memory, capacity.bytes))?;
     #[cfg(feature = "etcd")]
@@ -119,28 +117,29 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
         .map(|port| integer::serve(port, &steps.handle(), &roster, &init))
         .transpose()?;
     if !arguments.has_console() || arguments.faults.controlled {
-        let ended = run_alone(arguments, &mut steps, faults);
-        // What waits for it has an answer then, before what answers HTTP ends.
+        let ended = run_without_console(arguments, &mut steps, faults);
+        // Fail the pending requests before the HTTP gateways shut down, so that clients get an
+        // answer.
         drop(steps);
         return ended;
     }
     let member = steps.handle();
-    heed_signals(&member)?;
+    handle_signals(&member)?;
     let console = if arguments.counted {
         let traffic = steps.traffic().clone();
-        in_console(member, move |_| count(&traffic))?
+        spawn_console(member, move |_| count(&traffic))?
     } else {
-        in_console(member, move |member| serve(member, &roster, &init))?
+        spawn_console(member, move |member| serve(member, &roster, &init))?
     };
     if steps.run()? == End::Removed {
         complain(removed(&steps));
         return Ok(());
     }
     match console.try_recv() {
-        // What ended the console has ended the node.
+        // The console has ended the node, so its result is the node's.
         Ok(result) => result,
         Err(TryRecvError::Disconnected) => Err(io::Error::other("the console has panicked")),
-        // It may wait for input without end.
+        // The console may be blocked on input forever.
         Err(TryRecvError::Empty) => Ok(()),
     }
 }
@@ -156,8 +155,8 @@ struct Opened<M: ThreadMachine> {
 
 #[cfg(feature = "http")]
 impl<M: ThreadMachine> Opened<M> {
-    /// Answers HTTP beside the node, if that is asked for, until what this gives is dropped.
-    fn answer_http(
+    /// Serves HTTP beside the node, if requested, until the listener is dropped.
+    fn serve_http(
         &self,
         arguments: &NodeArguments,
         member: Option<Member>,
@@ -171,18 +170,19 @@ impl<M: ThreadMachine> Opened<M> {
     }
 }
 
-/// Prepares a node; none where it is under control and its address is in use, which it says itself.
+/// Prepares a node. Returns `None` if it is controlled and its address is in use, which it has
+/// already reported.
 fn open<M: ThreadMachine>(
     arguments: &NodeArguments,
     timing: Timing,
     server: impl Fn() -> Server<M>,
 ) -> io::Result<Option<Opened<M>>> {
-    let mut roster = once_it_is_there(arguments, || arguments.checked_roster())?;
-    let socket = once_it_is_there(arguments, || bind_current(arguments, &mut roster))?;
+    let mut roster = retry_until_available(arguments, || arguments.checked_roster())?;
+    let socket = retry_until_available(arguments, || bind_current(arguments, &mut roster))?;
     let Some(socket) = socket else { return Ok(None) };
     let advertised = arguments.advertised(&roster)?;
     if let Some(name) = advertised.as_ref().filter(|_| arguments.is_service()) {
-        once_it_is_there(arguments, || address_like(name, roster.listen))?;
+        retry_until_available(arguments, || address_like(name, roster.listen))?;
     }
     let faults = arguments.faults.of(&roster);
     #[cfg(feature = "http")]
@@ -190,7 +190,7 @@ fn open<M: ThreadMachine>(
     let configured = || {
         let mut server =
             server().roster(roster.clone()).timing(timing).patience(arguments.patience());
-        // The program that controls a node never forgets its directory.
+        // A controlling process never loses the node's directory.
         if !arguments.faults.controlled {
             server = server.listen_before_forming();
         }
@@ -209,15 +209,19 @@ fn open<M: ThreadMachine>(
     };
     let open =
         |server| while_starting(|| os::open_member(server, socket.try_clone()?, faults.clone()));
-    let steps = once_it_is_there(arguments, || {
-        // At every attempt, since a cluster that it has seen may be gone before it has joined.
+    let steps = retry_until_available(arguments, || {
+        // Check at every attempt: a cluster that the node has seen may be gone before it joins.
         if let Some(file) = unformed::file_of(arguments) {
-            unformed::await_cluster(file, open(configured().wait_to_be_added())?, tell_manager)?;
+            unformed::await_cluster(
+                file,
+                open(configured().wait_to_be_added())?,
+                notify_service_manager,
+            )?;
         }
         let explain = |error| choices::explain_silence(error, roster.listen);
         open(configured()).map_err(|error| explain(with_remedy(arguments, error)))
     })?;
-    // Whoever allows readable secrets has no other users, as in a container.
+    // Readable secrets imply that there are no other users, as in a container.
     let has_secrets = !arguments.is_witness() && !key::allows_readable_secrets();
     if let Some(path) = arguments.data_dir().filter(|path| has_secrets && is_public(path)) {
         warn!(
@@ -248,8 +252,8 @@ fn is_public(directory: &Path) -> bool {
     allows(&directory.join("state"), 0o004) && directory.canonicalize().is_ok_and(is_reachable)
 }
 
-/// Runs a node that nobody types commands to: a service, or one that a program controls.
-fn run_alone<M: ThreadMachine>(
+/// Runs a node without a console: a service, or one that another process controls.
+fn run_without_console<M: ThreadMachine>(
     arguments: &NodeArguments,
     steps: &mut Steps<M>,
     faults: Option<SharedFaults>,
@@ -259,32 +263,31 @@ fn run_alone<M: ThreadMachine>(
     }
     // A witness has nothing to hand over: a signal may end it at any moment.
     if !arguments.is_witness() {
-        heed_signals(&steps.handle())?;
+        handle_signals(&steps.handle())?;
     }
     #[cfg(feature = "http")]
     late::show();
     #[cfg(not(feature = "http"))]
-    tell_manager("the node runs");
+    notify_service_manager("the node runs");
     if steps.run()? == End::Removed {
         complain(removed(steps));
     }
     Ok(())
 }
 
-fn heed_signals<M: ThreadMachine>(member: &Handle<M>) -> io::Result<()> {
-    let leaves = member.clone();
+fn handle_signals<M: ThreadMachine>(member: &Handle<M>) -> io::Result<()> {
+    let handle = member.clone();
     signals::install(
         move || {
             #[cfg(feature = "http")]
             http::end();
-            leaves.leave("a signal asks for it");
+            handle.leave("a signal asks for it");
         },
         || complain("ended by a second signal"),
     )
 }
 
-/// Runs a node that follows orders, and ends when there are no more. The process that gives them sees
-/// its end, and reports it.
+/// Runs a node that follows orders until they end. The controlling process reports its exit.
 fn run_controlled<M: ThreadMachine>(
     steps: &mut Steps<M>,
     (orders, mut control): (Orders, Control),
@@ -302,29 +305,29 @@ fn run_controlled<M: ThreadMachine>(
     Ok(())
 }
 
-/// A service waits for its own name and address, and for the members that it is to join, as long as it
-/// takes: after a power cut its machine may be up before the others, and nobody is there to start it again.
-fn once_it_is_there<T>(
+/// Retries while a service lacks its own name or address, or the members that it should join. After
+/// a power cut its machine may be up before the others, and nobody is there to restart it.
+fn retry_until_available<T>(
     arguments: &NodeArguments,
-    mut take: impl FnMut() -> io::Result<T>,
+    mut attempt: impl FnMut() -> io::Result<T>,
 ) -> io::Result<T> {
-    let (mut is_told, mut pause) = (false, MIN_PAUSE);
+    let (mut has_warned, mut pause) = (false, MIN_PAUSE);
     loop {
-        let error = match take() {
-            Err(error) if arguments.is_service() && is_passing(error.kind()) => error,
-            taken => return taken,
+        let error = match attempt() {
+            Err(error) if arguments.is_service() && is_transient(error.kind()) => error,
+            result => return result,
         };
-        let (what, longest) = match error.kind() {
+        let (consequence, max_pause) = match error.kind() {
             ErrorKind::TimedOut => ("this node keeps trying", MAX_PAUSE),
             _ => ("this node starts once its address exists", MIN_PAUSE),
         };
-        if !std::mem::replace(&mut is_told, true) {
-            warn!("{error}; {what}");
-            // There is nothing that an operator who starts it would have to mend.
-            tell_manager(&error.to_string());
+        if !std::mem::replace(&mut has_warned, true) {
+            warn!("{error}; {consequence}");
+            // Report readiness, since there is nothing for the operator to fix.
+            notify_service_manager(&error.to_string());
         }
         thread::sleep(pause);
-        pause = (2 * pause).min(longest);
+        pause = (2 * pause).min(max_pause);
     }
 }
 
@@ -336,20 +339,21 @@ fn while_starting<T>(start: impl FnOnce() -> T) -> T {
     }
 }
 
-/// Tells a service manager, if there is one, that the node is started, and how it is going.
-fn tell_manager(status: &str) {
+/// Tells the service manager, if there is one, that the node has started, and its status.
+fn notify_service_manager(status: &str) {
     #[cfg(linux)]
     Notifier::new().tell(&format!("READY=1\nSTATUS={status}"));
     #[cfg(not(linux))]
-    let _none_listens = status;
+    let _unused = status;
 }
 
 /// Whether an address is not there yet, or no member answers yet.
-const fn is_passing(kind: ErrorKind) -> bool {
+const fn is_transient(kind: ErrorKind) -> bool {
     matches!(kind, ErrorKind::AddrNotAvailable | ErrorKind::TimedOut)
 }
 
-/// Binds the address that the node's name means now: after a boot, DNS may still have the previous one.
+/// Binds the address that the node's name resolves to now: after a boot, DNS may still have the
+/// previous one.
 fn bind_current(arguments: &NodeArguments, roster: &mut Roster) -> io::Result<Option<UdpSocket>> {
     let error = match socket(arguments, roster) {
         Err(error) if error.kind() == ErrorKind::AddrNotAvailable => error,
@@ -371,7 +375,7 @@ fn bind_current(arguments: &NodeArguments, roster: &mut Roster) -> io::Result<Op
     Err(io::Error::new(error.kind(), why))
 }
 
-/// Adds the way out for a node that lacks a key, or whose file has a new address or data directory.
+/// Adds the remedy for a node that lacks a key, or whose file has a new address or data directory.
 fn with_remedy(arguments: &NodeArguments, error: io::Error) -> io::Error {
     let error = choices::explain(error, arguments.file.is_some());
     let (Some(file), Some(cause)) = (arguments.own_file(), error.get_ref()) else { return error };
@@ -386,7 +390,7 @@ fn with_remedy(arguments: &NodeArguments, error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{error}. {remedy}"))
 }
 
-/// The node's socket; none for one under control whose address is in use, which says so itself.
+/// Binds the node's socket. Returns `None` if a controlled node's address is in use.
 fn socket(arguments: &NodeArguments, roster: &Roster) -> io::Result<Option<UdpSocket>> {
     if arguments.faults.controlled {
         bind_controlled(roster.listen)
@@ -399,21 +403,21 @@ fn removed<M: ThreadMachine>(steps: &Steps<M>) -> String {
     format!("Node {} is no longer a member of the cluster", steps.node().raft().member().id)
 }
 
-/// Runs a console in a thread of its own. Its end is that of the node.
-fn in_console(
+/// Runs a console on its own thread. The node leaves when the console ends.
+fn spawn_console(
     member: Member,
     console: impl FnOnce(&Member) -> io::Result<()> + Send + 'static,
 ) -> io::Result<Receiver<io::Result<()>>> {
-    let (tell, told) = channel();
+    let (sender, receiver) = channel();
     threads::spawn("console", move || {
         // The node ends however the console ends.
-        let _ends = DropGuard::new(&member, |member| member.leave("its console has ended"));
-        // A console that panics drops it, which says so, before the node learns of the end.
-        let tell = tell;
-        // The node may have ended before.
-        let _told = tell.send(console(&member));
+        let _leave_guard = DropGuard::new(&member, |member| member.leave("its console has ended"));
+        // Declared after the guard, so that a panic disconnects the channel before the node stops.
+        let sender = sender;
+        // The node may have ended first.
+        let _sent = sender.send(console(&member));
     })?;
-    Ok(told)
+    Ok(receiver)
 }
 
 fn count(traffic: &Traffic) -> io::Result<()> {
@@ -426,14 +430,14 @@ fn serve(member: &Member, roster: &Roster, init: &BigInt) -> io::Result<()> {
         let outcome = ask(member, request);
         member.is_running().then_some(outcome)
     };
-    // The end of input is noticed also while a command waits.
+    // Read ahead, to notice the end of input even while a command waits.
     let (sender, lines) = sync_channel(MAX_LINES_AHEAD);
     let (is_open, closed) = channel::<()>();
     let reader = member.clone();
     threads::spawn("input", move || {
-        let patience = read_ahead(&sender, is_terminal);
+        let grace = read_ahead(&sender, is_terminal);
         drop(sender);
-        if closed.recv_timeout(patience) == Err(RecvTimeoutError::Timeout) {
+        if closed.recv_timeout(grace) == Err(RecvTimeoutError::Timeout) {
             warn!("the input has ended while a command waits: its outcome is unknown");
             reader.leave("its input has ended");
         }
@@ -442,13 +446,13 @@ fn serve(member: &Member, roster: &Roster, init: &BigInt) -> io::Result<()> {
     let result = console::serve(roster, init, next, os::stdout().lock(), ask);
     drop(is_open);
     match result {
-        // A terminal that was closed.
+        // The terminal was closed.
         Err(error) if is_terminal && platform::is_hang_up(&error) => Ok(()),
         result => result,
     }
 }
 
-/// Reads standard input to its end, and says for how long what was read may still wait.
+/// Reads standard input to its end, and returns how long the queued commands may still wait.
 fn read_ahead(lines: &SyncSender<io::Result<Line>>, is_terminal: bool) -> Duration {
     let mut input = Lines::new(os::stdin().lock());
     let (mut last, mut is_empty) = (Instant::now(), true);
@@ -457,13 +461,13 @@ fn read_ahead(lines: &SyncSender<io::Result<Line>>, is_terminal: bool) -> Durati
         if let Ok(Line::End) = line {
             break;
         }
-        let is_over = line.is_err();
-        if lines.send(line).is_err() || is_over {
+        let has_failed = line.is_err();
+        if lines.send(line).is_err() || has_failed {
             return LAST_COMMAND_LIMIT;
         }
         (last, is_empty) = (Instant::now(), false);
     }
-    let is_script = !is_terminal && last.elapsed() < MOMENT;
+    let is_script = !is_terminal && last.elapsed() < SCRIPT_EOF_WINDOW;
     if is_script && is_empty {
         warn!(
             "this node stops, since its standard input is empty: --no-console starts a node that reads \
@@ -503,13 +507,14 @@ fn failed(failure: Failure) -> Outcome {
 }
 
 const BIND_LIMIT: Duration = Duration::from_secs(5);
-/// How long a service waits before it looks for its address again, or for members to join.
+/// The backoff of a service that waits for its address, or for members to join.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(8);
 /// How many lines are read before they are answered.
 const MAX_LINES_AHEAD: usize = 256;
-/// How long a command may wait when the input ends behind it, as that of a parent that has died.
+/// How long a command may wait after the input has ended, as when the parent has died.
 const LAST_COMMAND_LIMIT: Duration = Duration::from_secs(3);
-/// The same for a script, which ends right behind its last line: the other nodes may have yet to start.
+/// The limit for a script, whose input ends right after its last line: the other nodes may not have
+/// started yet.
 const SCRIPT_COMMAND_LIMIT: Duration = Duration::from_secs(30);
-const MOMENT: Duration = Duration::from_millis(500);
+const SCRIPT_EOF_WINDOW: Duration = Duration::from_millis(500);

@@ -169,8 +169,8 @@ impl NodeArguments {
         self.timing.timing()
     }
 
-    /// Takes the requests that the environment makes. The homework's flags ask for memory too, since
-    /// that exercise forbids storage.
+    /// Applies the settings from the environment. The homework's flags imply `--memory`, since that
+    /// exercise forbids storage.
     ///
     /// # Errors
     /// If a variable is invalid.
@@ -186,22 +186,22 @@ impl NodeArguments {
     /// directory is checked.
     ///
     /// # Errors
-    /// They name both ways on.
+    /// The message names both remedies.
     pub fn check_choices(&self, listen: Option<SocketAddr>) -> io::Result<()> {
         // The state machine does not matter.
         let mut server = self.secure(self.storage.apply(Server::witness(), || Witness));
-        // Every machine with a file gets --join, so that shows no wish to join a plain cluster.
+        // Every machine with a file gets --join, so there it does not opt in to a plain cluster.
         if self.file.is_none() {
             server = self.joining.apply(server);
         }
         server.check_choices(listen).map_err(|error| choices::explain(error, self.file.is_some()))
     }
 
-    /// Refuses a listener that lacks tokens or TLS. One whose name does not resolve yet is checked when
-    /// it starts.
+    /// Refuses a listener that lacks tokens or TLS. One whose name does not resolve yet is checked
+    /// when it starts.
     ///
     /// # Errors
-    /// They name both ways on.
+    /// The message names both remedies.
     #[cfg(feature = "http")]
     pub fn check_exposure(&self) -> io::Result<()> {
         self.listener_settings().try_for_each(|settings| match settings {
@@ -372,10 +372,10 @@ impl NodeArguments {
     fn split_peers(&self) -> (Option<String>, Vec<(NodeId, String)>) {
         let mut peers: Vec<_> = self.peers.iter().flat_map(|list| list.0.clone()).collect();
         let own = || self.listen.as_deref().into_iter().chain(self.joining.advertised());
-        let place = peers
+        let position = peers
             .iter()
             .position(|(id, listed)| Some(id.0) == self.id && own().any(|own| fits(listed, own)));
-        (place.map(|place| peers.remove(place).1), peers)
+        (position.map(|position| peers.remove(position).1), peers)
     }
 
     /// This node's id and address, and the other nodes, from `--config`.
@@ -384,7 +384,7 @@ impl NodeArguments {
         let number = NodeId(number);
         let fail = |why| io::Error::other(format!("{}: {why}", file.display()));
         let (listed, mut others) = Config::read(file)?.split(number).map_err(fail)?;
-        if self.joining.asks() {
+        if self.joining.joins_cluster() {
             others.clear();
         }
         if others.len() >= MAX_NODES {
@@ -405,8 +405,8 @@ fn check_different<T: Copy + PartialEq + std::fmt::Display>(
         return Err(format!("{what} {own} belongs to this node, so no other node can have it"));
     }
     let is_repeated = |(at, other): (usize, &T)| others.iter().take(at).any(|it| it == other);
-    if let Some((_, twice)) = others.iter().enumerate().find(|&other| is_repeated(other)) {
-        return Err(format!("{what} {twice} is given twice"));
+    if let Some((_, duplicate)) = others.iter().enumerate().find(|&other| is_repeated(other)) {
+        return Err(format!("{what} {duplicate} is given twice"));
     }
     if others.len() >= MAX_NODES {
         return Err(format!("a cluster has at most {MAX_NODES} nodes"));
@@ -605,16 +605,16 @@ mod tests {
 
     #[test]
     fn ports_and_ids_must_differ_and_spans_go_together() {
-        let is_sound = |line: &str| node(line).unwrap().check().is_ok();
-        assert!(is_sound("-m 8001 -o 8002 8003 --priority 100"));
-        assert!(!is_sound("-m 8001 -o 8002 8001"));
-        assert!(!is_sound("-m 8001 -o 8002 8002"));
-        assert!(!is_sound("--id 1 --listen a:1 --peer 1=b:2"));
-        assert!(!is_sound("--id 1 --listen a:1 --peer 2=b:2 --peer 2=c:3"));
+        let is_valid = |line: &str| node(line).unwrap().check().is_ok();
+        assert!(is_valid("-m 8001 -o 8002 8003 --priority 100"));
+        assert!(!is_valid("-m 8001 -o 8002 8001"));
+        assert!(!is_valid("-m 8001 -o 8002 8002"));
+        assert!(!is_valid("--id 1 --listen a:1 --peer 1=b:2"));
+        assert!(!is_valid("--id 1 --listen a:1 --peer 2=b:2 --peer 2=c:3"));
         let others = |most: u16| (1..=most).map(|port| port.to_string()).collect::<Vec<_>>();
-        assert!(is_sound(&format!("-m 8001 -o {}", others(31).join(" "))));
-        assert!(!is_sound(&format!("-m 8001 -o {}", others(32).join(" "))));
-        assert!(is_sound("-m 8001 -o 8002 --heartbeat 6s --election 20s..30s"));
-        assert!(!is_sound("-m 8001 -o 8002 --heartbeat 200ms --election 150ms..300ms"));
+        assert!(is_valid(&format!("-m 8001 -o {}", others(31).join(" "))));
+        assert!(!is_valid(&format!("-m 8001 -o {}", others(32).join(" "))));
+        assert!(is_valid("-m 8001 -o 8002 --heartbeat 6s --election 20s..30s"));
+        assert!(!is_valid("-m 8001 -o 8002 --heartbeat 200ms --election 150ms..300ms"));
     }
 }

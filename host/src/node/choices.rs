@@ -1,4 +1,4 @@
-//! Words the library's refusal of a node that lacks a key, a directory or a cluster.
+//! Rewords the library's refusal of a node that lacks a key, a directory or a cluster.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,8 +8,8 @@ use coracle_server::internal::Lack;
 use crate::settings::key;
 use crate::settings::variables::{MEMORY, PLAIN};
 
-/// Names the program's two ways on. `has_file` is whether the node's options come from
-/// `coracle.toml`. Other errors stay as they are.
+/// Names the program's two remedies. `has_file` is whether the node's options come from
+/// `coracle.toml`. Other errors are unchanged.
 pub fn explain(error: io::Error, has_file: bool) -> io::Error {
     let why = match error.get_ref().and_then(|it| it.downcast_ref()) {
         Some(Lack::Key(listen)) => {

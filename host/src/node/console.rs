@@ -60,7 +60,7 @@ pub fn serve(
             }
             Line::End => return Ok(()),
         };
-        let request = match understand(&line) {
+        let request = match parse_request(&line) {
             Ok(request) => request,
             Err(why) => {
                 report(&mut output, why)?;
@@ -84,7 +84,7 @@ pub fn serve(
     }
 }
 
-fn understand(line: &str) -> Result<Request, String> {
+fn parse_request(line: &str) -> Result<Request, String> {
     match parse_integer_line(line) {
         Ok(IntegerLine::Change(command)) => Ok(Request::Change(command)),
         Ok(IntegerLine::Get) => Ok(Request::Get),

@@ -23,20 +23,20 @@ pub fn complete(command: fn() -> Command, words: Vec<OsString>) -> Result<Vec<Os
     if id.is_none() && peers.is_none() {
         return Ok(words);
     }
-    let more = added(command(), &words, id.as_deref(), peers.as_deref())?;
+    let more = implied_options(command(), &words, id.as_deref(), peers.as_deref())?;
     Ok(words.into_iter().chain(more.into_iter().map(OsString::from)).collect())
 }
 
-fn added(
+fn implied_options(
     command: Command,
     words: &[OsString],
     id: Option<&str>,
     peers: Option<&str>,
 ) -> Result<Vec<String>, String> {
     // The real parse reports errors in the command line itself.
-    let free = command
+    let lenient = command
         .mut_subcommand("node", |node| node.mut_group("form", |group| group.required(false)));
-    let Ok(matches) = free.try_get_matches_from(words) else { return Ok(Vec::new()) };
+    let Ok(matches) = lenient.try_get_matches_from(words) else { return Ok(Vec::new()) };
     let Some(node) = matches.subcommand_matches("node") else { return Ok(Vec::new()) };
     let is_given = |name: &str| node.contains_id(name);
     if ["port", "id", "config"].into_iter().any(is_given) {
@@ -55,7 +55,7 @@ fn added(
     if is_given("join") {
         return Ok(more);
     }
-    if waits(node) && peers.is_none_or(|peers| peers.trim().is_empty()) {
+    if waits_to_be_added(node) && peers.is_none_or(|peers| peers.trim().is_empty()) {
         return Ok(more);
     }
     let Some(peers) = peers else {
@@ -87,7 +87,7 @@ fn added(
 
 /// The addresses at which a joining node looks for its cluster.
 fn earlier_nodes(id: u32) -> Result<String, String> {
-    let earlier: Vec<String> = (1..id).take(MAX_ASKED).map(address).collect();
+    let earlier: Vec<String> = (1..id).take(MAX_CONTACTS).map(address).collect();
     if earlier.is_empty() {
         return Err(format!(
             "{PEERS} is empty, and node {id} has no node before it to join: set it to the numbers of \
@@ -98,7 +98,7 @@ fn earlier_nodes(id: u32) -> Result<String, String> {
 }
 
 /// Whether the node waits for an operator to add it, and so needs no peers.
-fn waits(node: &ArgMatches) -> bool {
+fn waits_to_be_added(node: &ArgMatches) -> bool {
     node.get_flag("wait_to_be_added")
 }
 
@@ -117,7 +117,7 @@ fn address(id: u32) -> String {
 const ID: &str = "NODE_ID";
 const PEERS: &str = "PEER_IDS";
 /// Any one member is enough, and each unknown name costs a lookup.
-const MAX_ASKED: usize = 5;
+const MAX_CONTACTS: usize = 5;
 
 #[cfg(test)]
 mod tests {
@@ -128,30 +128,30 @@ mod tests {
 
     fn with(line: &str, id: Option<&str>, peers: Option<&str>) -> Result<String, String> {
         let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        added(Cli::command(), &words, id, peers).map(|more| more.join(" "))
+        implied_options(Cli::command(), &words, id, peers).map(|more| more.join(" "))
     }
 
     #[test]
     fn a_container_is_told_its_nodes() {
-        let told = with("coracle node --no-console", Some("1"), Some("2, 3,"));
+        let options = with("coracle node --no-console", Some("1"), Some("2, 3,"));
         let expected = "--id 1 --listen node1:50051 --peer 2=node2:50051 --peer 3=node3:50051";
-        assert_eq!(told.as_deref(), Ok(expected));
+        assert_eq!(options.as_deref(), Ok(expected));
         let listens = with("coracle node --listen 0.0.0.0:50051", Some("3"), Some("1"));
         assert_eq!(listens.as_deref(), Ok("--id 3 --peer 1=node1:50051"));
         for joins in ["--join node1:50051", "--wait-to-be-added"] {
-            let told = with(&format!("coracle node {joins}"), Some("6"), None);
-            assert_eq!(told.as_deref(), Ok("--id 6 --listen node6:50051"), "{joins}");
+            let options = with(&format!("coracle node {joins}"), Some("6"), None);
+            assert_eq!(options.as_deref(), Ok("--id 6 --listen node6:50051"), "{joins}");
         }
     }
 
     #[test]
     fn a_container_without_peers_joins_the_nodes_before_it() {
-        let told = |line, id| with(line, Some(id), Some("")).unwrap();
+        let options = |line, id| with(line, Some(id), Some("")).unwrap();
         let third = "--id 3 --listen node3:50051";
-        assert_eq!(told("coracle node", "3"), format!("{third} --join node1:50051,node2:50051"));
-        assert!(told("coracle node", "4000").ends_with(",node4:50051,node5:50051"));
-        assert_eq!(told("coracle node --join a:1", "3"), third);
-        assert_eq!(told("coracle node --wait-to-be-added", "3"), third);
+        assert_eq!(options("coracle node", "3"), format!("{third} --join node1:50051,node2:50051"));
+        assert!(options("coracle node", "4000").ends_with(",node4:50051,node5:50051"));
+        assert_eq!(options("coracle node --join a:1", "3"), third);
+        assert_eq!(options("coracle node --wait-to-be-added", "3"), third);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use log::warn;
 
 use super::NodeArguments;
 use super::late::Listener;
-use crate::node::http::{LISTENERS, ending_with_the_node};
+use crate::node::http::{LISTENERS, register_for_shutdown};
 use crate::os;
 
 /// The address of etcd's API.
@@ -65,7 +65,7 @@ pub fn start(
     let (etcd, http) = (arguments.etcd.clone(), arguments.http.clone());
     let (member, staleness) = (steps.handle(), steps.staleness().clone());
     let listen = roster.listen;
-    let node = arguments.advertised(roster)?.or_else(|| specific(listen));
+    let node = arguments.advertised(roster)?.or_else(|| unless_wildcard(listen));
     Listener::start("--etcd", arguments.is_service(), move || {
         let Some(address) = &etcd.etcd else { return Ok(None) };
         let settings = http.settings("--etcd", address, Some(staleness.clone()))?;
@@ -83,13 +83,13 @@ pub fn start(
         let gateway = coracle_etcd::start(&settings, member.clone(), options).map_err(|error| {
             io::Error::new(error.kind(), format!("cannot serve etcd's API: {error}"))
         })?;
-        Ok(Some(ending_with_the_node(gateway)))
+        Ok(Some(register_for_shutdown(gateway)))
     })
 }
 
 /// The URL of the API at `address`. For a wildcard, it has the host of the `node`.
 fn url(address: &str, settings: &Settings, node: Option<&str>) -> io::Result<String> {
-    let named = if specific(settings.listen).is_some() { Some(address) } else { node };
+    let named = if unless_wildcard(settings.listen).is_some() { Some(address) } else { node };
     let named = named.ok_or_else(|| {
         let why = "clients need this node's address: add --etcd-url URL";
         io::Error::other(format!("--etcd {address}: {why}"))
@@ -116,7 +116,7 @@ fn parse_interval(text: &str) -> Result<Duration, &'static str> {
         .ok_or("it must be a duration from 100ms to 24h, such as 5s")
 }
 
-fn specific(address: SocketAddr) -> Option<String> {
+fn unless_wildcard(address: SocketAddr) -> Option<String> {
     (!address.ip().is_unspecified()).then(|| address.to_string())
 }
 

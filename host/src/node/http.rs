@@ -60,7 +60,7 @@ impl HttpArguments {
         self.http.as_deref()
     }
 
-    /// Takes the request for plain text that the environment makes.
+    /// Reads the opt-in to plain text from the environment.
     ///
     /// # Errors
     /// If its variable is invalid.
@@ -80,7 +80,7 @@ impl HttpArguments {
     ) -> io::Result<Option<Gateway>> {
         let Some(address) = &self.http else { return Ok(None) };
         let settings = self.settings("--http", address, staleness)?;
-        Ok(Some(ending_with_the_node(Gateway::start(&settings, backend())?)))
+        Ok(Some(register_for_shutdown(Gateway::start(&settings, backend())?)))
     }
 
     /// The settings of the listener that `flag` asks for.
@@ -129,7 +129,7 @@ impl HttpArguments {
 }
 
 /// Makes [`end`] shut this gateway down.
-pub fn ending_with_the_node(gateway: Gateway) -> Gateway {
+pub fn register_for_shutdown(gateway: Gateway) -> Gateway {
     ENDINGS.lock().unwrap_or_else(PoisonError::into_inner).push(gateway.ending());
     gateway
 }
@@ -146,7 +146,7 @@ fn connection_limit(files: usize) -> usize {
 
 /// Raises the limit on open files as far as needed and allowed, and returns it.
 fn open_files() -> usize {
-    usize::try_from(platform::raise_open_files(MANY_FILES)).unwrap_or(usize::MAX)
+    usize::try_from(platform::raise_open_files(WANTED_OPEN_FILES)).unwrap_or(usize::MAX)
 }
 
 /// The node of this process.
@@ -179,7 +179,7 @@ impl Backend for Node {
 }
 
 /// Enough for all connections and the node.
-const MANY_FILES: u64 = (MAX_CONNECTIONS + NODE_FILES) as u64;
+const WANTED_OPEN_FILES: u64 = (MAX_CONNECTIONS + NODE_FILES) as u64;
 const MAX_CONNECTIONS: usize = 32_768;
 const NODE_FILES: usize = 2048;
 

@@ -34,7 +34,7 @@ pub fn serve(port: u16, member: &Member, roster: &Roster, init: &BigInt) -> io::
     };
     let (id, address) = (roster.id, gateway.address());
     // A script may have closed its standard output.
-    let _told = writeln!(
+    let _printed = writeln!(
         io::stdout(),
         "* start node {id} with init value {init}\n* HTTP at http://{address}/"
     );
@@ -62,8 +62,8 @@ impl Integer for Replica {
 
     fn value(&self) -> Waiting<String> {
         let pending = self.0.begin_read(|machine| value(&machine.query(&Query::Integer)));
-        let other = || Failure::refused("the answer does not match the query");
-        Box::pin(async move { Ok(pending.await?.ok_or_else(other)?.to_string()) })
+        let mismatch = || Failure::refused("the answer does not match the query");
+        Box::pin(async move { Ok(pending.await?.ok_or_else(mismatch)?.to_string()) })
     }
 
     fn status(&self) -> Waiting<String> {

@@ -11,7 +11,7 @@ use log::{info, warn};
 use crate::os::{Instant, thread};
 use crate::system::threads;
 
-/// A gateway that runs, or will, until this is dropped.
+/// A gateway that runs, or keeps trying to start, until this is dropped.
 pub struct Listener {
     _gateway: Arc<OnceLock<Option<Gateway>>>,
 }
@@ -35,10 +35,10 @@ impl Listener {
             started => return Ok(Self { _gateway: Arc::new(started?.into()) }),
         }
         let gateway = Arc::new(OnceLock::new());
-        let wanted = Arc::downgrade(&gateway);
+        let weak = Arc::downgrade(&gateway);
         threads::spawn("listener", move || {
-            let mut told = Instant::now();
-            while let Some(slot) = wanted.upgrade() {
+            let mut last_warning = Instant::now();
+            while let Some(slot) = weak.upgrade() {
                 let why = match start() {
                     Ok(started) => {
                         slot.get_or_init(|| started);
@@ -50,10 +50,10 @@ impl Listener {
                     Err(error) => error.to_string(),
                 };
                 let is_new = missing().insert(flag, why.clone()).as_ref() != Some(&why);
-                if is_new || told.elapsed() >= REMINDER {
+                if is_new || last_warning.elapsed() >= REMINDER_INTERVAL {
                     warn!("{why}; this node runs without {flag}, and keeps trying");
                     show();
-                    told = Instant::now();
+                    last_warning = Instant::now();
                 }
                 drop(slot);
                 thread::sleep(PAUSE);
@@ -65,11 +65,11 @@ impl Listener {
 
 /// Tells the service manager that the node runs, and which listeners it lacks.
 pub fn show() {
-    // The lock is held while telling, so that an older state never follows a newer one.
+    // Hold the lock while notifying, so that a stale state never follows a newer one.
     let missing = missing();
     let lacks: Vec<_> =
         missing.iter().map(|(flag, why)| format!(", without {flag}: {why}")).collect();
-    super::tell_manager(&format!("the node runs{}", lacks.concat()));
+    super::notify_service_manager(&format!("the node runs{}", lacks.concat()));
 }
 
 /// The flags of the listeners that wait, with the reasons.
@@ -79,4 +79,4 @@ fn missing() -> MutexGuard<'static, BTreeMap<&'static str, String>> {
 }
 
 const PAUSE: Duration = Duration::from_secs(1);
-const REMINDER: Duration = Duration::from_secs(300);
+const REMINDER_INTERVAL: Duration = Duration::from_secs(300);

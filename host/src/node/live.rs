@@ -24,7 +24,7 @@ pub struct Node {
     member: Option<Handle<Store>>,
     id: NodeId,
     /// The addresses of the others that this node was started with.
-    told: Vec<(NodeId, SocketAddr)>,
+    configured: Vec<(NodeId, SocketAddr)>,
     members: Mutex<Members>,
     tap: Tap,
 }
@@ -32,37 +32,38 @@ pub struct Node {
 /// The member list that the node last reported.
 #[derive(Default)]
 struct Members {
-    named: Vec<(NodeId, Option<SocketAddr>)>,
-    asked: Option<(Session, Instant)>,
+    listed: Vec<(NodeId, Option<SocketAddr>)>,
+    last_query: Option<(Session, Instant)>,
 }
 
 impl Node {
     /// Creates the backend for the node of this roster.
     pub fn new(roster: &Roster, member: Option<Handle<Store>>, traffic: Traffic, tap: Tap) -> Self {
         let others = roster.others.iter().filter_map(|peer| Some((peer.id, peer.address?)));
-        let told = others.collect();
+        let configured = others.collect();
         let node = http::Node { listen: roster.listen, traffic };
-        Self { node, member, id: roster.id, told, members: Mutex::default(), tap }
+        Self { node, member, id: roster.id, configured, members: Mutex::default(), tap }
     }
 
     /// The current members, refreshed periodically.
     fn members(&self) -> Vec<(NodeId, Option<SocketAddr>)> {
         let mut members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
-        let Members { named, asked } = &mut *members;
-        if asked.as_ref().is_some_and(|(_, at)| at.elapsed() < INTERVAL) {
-            return named.clone();
+        let Members { listed, last_query } = &mut *members;
+        if last_query.as_ref().is_some_and(|(_, at)| at.elapsed() < INTERVAL) {
+            return listed.clone();
         }
-        asked.take_if(|(session, _)| self.node.is_outdated(session));
-        let session = asked.take().map_or_else(|| self.node.session(), |(session, _)| Ok(session));
+        last_query.take_if(|(session, _)| self.node.is_outdated(session));
+        let session =
+            last_query.take().map_or_else(|| self.node.session(), |(session, _)| Ok(session));
         if let Ok(mut session) = session {
             session.limit(LIMIT);
             if let Ok(list) = session.members() {
-                let named_now = list.members.iter().map(|it| (it.member.id, place(&it.address)));
-                *named = named_now.collect();
+                let current = list.members.iter().map(|it| (it.member.id, place(&it.address)));
+                *listed = current.collect();
             }
-            *asked = Some((session, Instant::now()));
+            *last_query = Some((session, Instant::now()));
         }
-        named.clone()
+        listed.clone()
     }
 }
 
@@ -89,13 +90,13 @@ impl Backend for Node {
 
     fn scene(&self) -> Scene {
         let own = (self.id, self.node.address());
-        let told = || std::iter::once(own).chain(self.told.iter().copied());
+        let configured = || std::iter::once(own).chain(self.configured.iter().copied());
         let locate = |(id, listed): (NodeId, Option<SocketAddr>)| {
-            told().find(|(known, _)| *known == id).or_else(|| Some((id, listed?)))
+            configured().find(|(known, _)| *known == id).or_else(|| Some((id, listed?)))
         };
         let members = self.members();
         let known: Vec<(NodeId, SocketAddr)> = if members.is_empty() {
-            told().collect()
+            configured().collect()
         } else {
             members.into_iter().filter_map(locate).collect()
         };
@@ -107,10 +108,10 @@ impl Backend for Node {
         Scene { own: Some(self.id), nodes, ..Scene::default() }
     }
 
-    fn observe(&self, there: Option<Sightings>) {
-        let Some(there) = there else { return self.tap.close() };
+    fn observe(&self, receiver: Option<Sightings>) {
+        let Some(receiver) = receiver else { return self.tap.close() };
         let id = self.id;
-        if let Err(error) = self.tap.open(move |report| there.tell(id, report)) {
+        if let Err(error) = self.tap.open(move |report| receiver.tell(id, report)) {
             log::warn!("this node's datagrams cannot be shown: {error}");
         }
     }

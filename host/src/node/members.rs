@@ -27,22 +27,22 @@ pub fn follow<M: ThreadMachine>(
 ) -> io::Result<()> {
     let (wake, woken) = sync_channel(1);
     let waker = wake.clone();
-    // If the channel is full, the thread is about to look anyway.
+    // If the channel is full, the thread is about to wake anyway.
     member.watch(move |_| _ = waker.try_send(()));
     let member = member.clone();
     let follow = move || {
         // While this sender lives, a wait ends only by a change or by its timeout.
         let _open = wake;
-        let mut follower = Follower { file, client: None, seen: None, has_warned: false };
+        let mut follower = Follower { file, client: None, cached_version: None, has_warned: false };
         while let Ok(status) = os::wait_for(member.begin_status()) {
-            let beats = match follower.refresh(status.epoch) {
-                Ok(()) => POLL_BEATS,
+            let heartbeats = match follower.refresh(status.epoch) {
+                Ok(()) => POLL_HEARTBEATS,
                 Err(error) => {
                     debug!("the machines' names are not up to date: {error}");
-                    RETRY_BEATS
+                    RETRY_HEARTBEATS
                 }
             };
-            let _either = woken.recv_timeout(beats * heartbeat);
+            let _woken_or_timed_out = woken.recv_timeout(heartbeats * heartbeat);
         }
     };
     threads::spawn("machines", follow).map(drop)
@@ -52,7 +52,7 @@ struct Follower {
     file: &'static ConfigFile,
     client: Option<Client>,
     /// The version of the member list in the cache, if that is known to be of this node's cluster.
-    seen: Option<Index>,
+    cached_version: Option<Index>,
     has_warned: bool,
 }
 
@@ -73,7 +73,7 @@ impl Follower {
             return Err(io::Error::other("no member list is committed"));
         }
         // A machine registers its name before it becomes a member.
-        if self.seen < Some(list.version) {
+        if self.cached_version < Some(list.version) {
             let machines = Registry::read(&mut client)?.members(&list);
             // A restored server keeps its key and its address. With its list, the commands that
             // guard against two clusters would no longer ask this cluster's machines.
@@ -86,7 +86,7 @@ impl Follower {
                     warn!("{error}; commands on this machine may not know the current members");
                 }
             })?;
-            self.seen = is_own.then_some(list.version);
+            self.cached_version = is_own.then_some(list.version);
         }
         self.client = Some(client);
         Ok(())
@@ -94,5 +94,5 @@ impl Follower {
 }
 
 /// A witness is not told of changes, so it must ask.
-const POLL_BEATS: u32 = 100;
-const RETRY_BEATS: u32 = 20;
+const POLL_HEARTBEATS: u32 = 100;
+const RETRY_HEARTBEATS: u32 = 20;

@@ -1,7 +1,7 @@
-//! Lets a node whose configuration file was written by hand wait for its cluster to exist.
+//! Lets a node with a hand-written configuration file wait for its cluster to exist.
 //!
-//! A joining node is silent until a member answers it, so a set of new ones could not be told from
-//! machines that are down. Such a node therefore answers as blank first. It forms no cluster.
+//! A joining node is silent until a member answers it, so a set of new nodes would look like
+//! machines that are down. Such a node therefore first answers as blank. It forms no cluster.
 
 use std::io;
 use std::time::Duration;
@@ -39,7 +39,7 @@ pub fn await_cluster<M: ThreadMachine>(
     show("the node holds no data, and looks for its cluster");
     let member = steps.handle();
     threads::spawn("survey", move || {
-        let mut told = String::new();
+        let mut reported = String::new();
         while member.is_running() {
             let state = match Surveyor::of_listed(file).ask_twice() {
                 // An operator may have added this node meanwhile.
@@ -48,10 +48,10 @@ pub fn await_cluster<M: ThreadMachine>(
                 Ok(survey) => describe(&survey, file),
                 Err(error) => format!("cannot ask the other machines: {error}"),
             };
-            if state != told {
+            if state != reported {
                 warn!("{state}");
                 show(&state);
-                told = state;
+                reported = state;
             }
             thread::sleep(PAUSE);
         }

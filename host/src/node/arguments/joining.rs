@@ -47,7 +47,7 @@ pub struct JoiningArguments {
 
 impl JoiningArguments {
     /// Whether the node gets the member list from a running cluster.
-    pub const fn asks(&self) -> bool {
+    pub const fn joins_cluster(&self) -> bool {
         self.join.is_some()
     }
 

@@ -115,18 +115,18 @@ impl FromStr for Drift {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is not a clock drift: write 0.1% to 50%");
-        let number = text.strip_suffix('%').ok_or_else(wrong)?;
+        let invalid = || format!("{text:?} is not a clock drift: write 0.1% to 50%");
+        let number = text.strip_suffix('%').ok_or_else(invalid)?;
         let (whole, tenth) = number.split_once('.').unwrap_or((number, "0"));
         let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
         if !is_number(whole) || !is_number(tenth) || tenth.len() != 1 {
-            return Err(wrong());
+            return Err(invalid());
         }
-        let whole: u16 = whole.parse().map_err(|_| wrong())?;
-        let tenth: u16 = tenth.parse().map_err(|_| wrong())?;
+        let whole: u16 = whole.parse().map_err(|_| invalid())?;
+        let tenth: u16 = tenth.parse().map_err(|_| invalid())?;
         let permille = whole.checked_mul(10).and_then(|whole| whole.checked_add(tenth));
         let permille = permille.filter(|permille| (1..=500).contains(permille));
-        permille.map(Self).ok_or_else(wrong)
+        permille.map(Self).ok_or_else(invalid)
     }
 }
 
@@ -139,8 +139,8 @@ mod tests {
         assert_eq!("0.1%".parse(), Ok(Drift(1)));
         assert_eq!("2%".parse(), Ok(Drift(20)));
         assert_eq!("50.0%".parse(), Ok(Drift(500)));
-        for wrong in ["0%", "0.0%", "50.1%", "1", "%", "0.01%", "-1%", "1.%"] {
-            assert!(wrong.parse::<Drift>().is_err(), "{wrong}");
+        for invalid in ["0%", "0.0%", "50.1%", "1", "%", "0.01%", "-1%", "1.%"] {
+            assert!(invalid.parse::<Drift>().is_err(), "{invalid}");
         }
     }
 }

@@ -20,6 +20,6 @@ impl FromStr for Peers {
 fn parse_peer(text: &str) -> Result<(NodeId, String), String> {
     let form = "it must have the form ID=HOST:PORT";
     let (id, address) = text.split_once('=').ok_or(form)?;
-    let wrong = |_| format!("{id:?} is not an id: {form}, where ID is a number");
-    Ok((NodeId(id.trim().parse().map_err(wrong)?), address.to_owned()))
+    let invalid = |_| format!("{id:?} is not an id: {form}, where ID is a number");
+    Ok((NodeId(id.trim().parse().map_err(invalid)?), address.to_owned()))
 }

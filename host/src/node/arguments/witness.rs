@@ -6,7 +6,7 @@ use coracle_server::{Server, ThreadMachine};
 
 /// The options as clap parses them.
 #[derive(Args, Clone, Copy, Debug)]
-struct Words {
+struct ParsedOptions {
     /// Run as a witness, which votes but holds no data, so that two servers survive the loss of one
     ///
     /// A witness needs under 2 MB of memory and, with --data-dir, 72 KiB of disk. It never leads,
@@ -31,7 +31,7 @@ struct Words {
 /// parsing consumes the matches of the others.
 #[derive(Clone, Copy, Debug)]
 pub struct WitnessArguments {
-    words: Words,
+    options: ParsedOptions,
     /// An option that does not apply, and the reason.
     conflict: Option<(&'static str, &'static str)>,
 }
@@ -39,7 +39,7 @@ pub struct WitnessArguments {
 impl WitnessArguments {
     /// Whether the node votes without data.
     pub const fn is_witness(&self) -> bool {
-        self.words.witness
+        self.options.witness
     }
 
     /// Refuses options that do not apply to a witness.
@@ -51,39 +51,39 @@ impl WitnessArguments {
 
     /// Applies these options.
     pub fn apply<M: ThreadMachine>(&self, server: Server<M>) -> Server<M> {
-        server.least_copies(self.words.copies)
+        server.least_copies(self.options.copies)
     }
 }
 
 impl Args for WitnessArguments {
     fn augment_args(command: Command) -> Command {
-        Words::augment_args(command)
+        ParsedOptions::augment_args(command)
     }
 
     fn augment_args_for_update(command: Command) -> Command {
-        Words::augment_args_for_update(command)
+        ParsedOptions::augment_args_for_update(command)
     }
 }
 
 impl FromArgMatches for WitnessArguments {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
-        let words = Words::from_arg_matches(matches)?;
+        let options = ParsedOptions::from_arg_matches(matches)?;
         // A program without a feature lacks its options.
         let is_given = |id: &str| {
             matches.ids().any(|known| known == id)
                 && matches.value_source(id) == Some(ValueSource::CommandLine)
         };
-        let conflict = OF_SERVERS.iter().find(|(id, ..)| words.witness && is_given(id));
-        Ok(Self { words, conflict: conflict.map(|(_, option, why)| (*option, *why)) })
+        let conflict = SERVER_OPTIONS.iter().find(|(id, ..)| options.witness && is_given(id));
+        Ok(Self { options, conflict: conflict.map(|(_, option, why)| (*option, *why)) })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
-        self.words.update_from_arg_matches(matches)
+        self.options.update_from_arg_matches(matches)
     }
 }
 
 /// The options that a witness refuses: clap's id, the flag and the reason.
-const OF_SERVERS: [(&str, &str, &str); 19] = [
+const SERVER_OPTIONS: [(&str, &str, &str); 19] = [
     ("init", "--init_value", HOLDS_NOTHING),
     ("log_bytes", "--log-bytes", HAS_NO_LOG),
     ("log_entries", "--log-entries", HAS_NO_LOG),
