@@ -34,23 +34,23 @@ pub struct BackupArguments {
 
 /// Takes a backup and writes it.
 pub fn run(arguments: &BackupArguments) -> ExitCode {
-    save(&arguments.file, Outdates::ItsEpoch, || download(arguments))
+    save(&arguments.file, Supersedes::SameEpoch, || download(arguments))
 }
 
 /// Which earlier backups a new one may replace.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Outdates {
+pub enum Supersedes {
     /// Those of the same cluster, since a cluster that loses its data gets a new epoch.
-    ItsEpoch,
+    SameEpoch,
     /// Only one of the same state. An etcd that has lost its data keeps its id.
     #[cfg_attr(not(feature = "etcd"), allow(dead_code, reason = "only an import needs it"))]
-    ItsCopy,
+    SameState,
 }
 
 /// Writes the backup that `take` returns, and reports the outcome.
 pub fn save(
     file: &Path,
-    outdates: Outdates,
+    supersedes: Supersedes,
     take: impl FnOnce() -> Result<Backup, String>,
 ) -> ExitCode {
     let name = if file == Path::new("-") {
@@ -61,7 +61,7 @@ pub fn save(
     let unwritable = |error| format!("cannot write {name}: {error}");
     let saved = Destination::open(file).map_err(unwritable).and_then(|destination| {
         let backup = take()?;
-        destination.write(&backup, outdates).map_err(unwritable)?;
+        destination.write(&backup, supersedes).map_err(unwritable)?;
         Ok((backup, destination))
     });
     let (backup, destination) = match saved {
@@ -142,7 +142,7 @@ impl Destination {
         Ok(Self::Stream(stream))
     }
 
-    fn write(&self, backup: &Backup, outdates: Outdates) -> io::Result<()> {
+    fn write(&self, backup: &Backup, supersedes: Supersedes) -> io::Result<()> {
         let bytes = backup.as_bytes();
         match self {
             Self::Stream(stream) => (&mut &*stream).write_all(bytes),
@@ -153,7 +153,7 @@ impl Destination {
                     meter.write(bytes, &mut *file)?;
                     file.sync_all()
                 })?;
-                keep_other_file(path, backup, outdates)?;
+                keep_other_file(path, backup, supersedes)?;
                 temporary.persist(path)?;
                 coracle_disk::internal::sync_directory(parent(path))
             }
@@ -173,12 +173,12 @@ fn follow_links(path: &Path) -> io::Result<PathBuf> {
     Err(platform::link_loop_error())
 }
 
-/// Renames the file at `path`, unless it is empty or a backup that the new one outdates. A cluster that
-/// has formed again may have lost what a backup of another epoch holds.
-fn keep_other_file(path: &Path, new: &Backup, outdates: Outdates) -> io::Result<()> {
+/// Renames the file at `path`, unless it is empty or a backup that the new one supersedes. A
+/// cluster that has formed again may have lost what a backup of another epoch holds.
+fn keep_other_file(path: &Path, new: &Backup, supersedes: Supersedes) -> io::Result<()> {
     let open = || File::open(path).map_err(BackupError::Io);
     // The usual case needs no second backup in memory.
-    if outdates == Outdates::ItsEpoch
+    if supersedes == Supersedes::SameEpoch
         && open().and_then(Backup::peek_epoch).is_ok_and(|epoch| epoch == new.epoch())
     {
         return Ok(());
@@ -254,7 +254,7 @@ mod tests {
                 });
             }
             let backup = imported_backup(import, Epoch(5)).unwrap();
-            Destination::File(path.clone()).write(&backup, Outdates::ItsCopy).unwrap();
+            Destination::File(path.clone()).write(&backup, Supersedes::SameState).unwrap();
             backup
         };
         import(9, &[b"k"]);

@@ -19,4 +19,4 @@ pub fn ask() -> io::Result<bool> {
 }
 
 /// The exit status of a command that was not confirmed.
-pub const UNWANTED: u8 = 2;
+pub const NOT_CONFIRMED_STATUS: u8 = 2;

@@ -41,10 +41,10 @@ pub fn run(arguments: &HealthArguments) -> ExitCode {
     limit(&mut session, Some(arguments.timeout));
     let (mut client, timeout) = (Client::new(session), arguments.timeout);
     let mut overview = Overview::check(&mut client, timeout, &adopted_names(), date());
-    if let Some(problem) = old_machine(&mut client, &overview.cluster) {
+    if let Some(problem) = earlier_cluster_problem(&mut client, &overview.cluster) {
         overview.cluster.add_problem(problem);
     }
-    // A node's status does not tell of its listeners, so only this machine's can be checked.
+    // A node's status omits its listeners, so only this machine's can be checked.
     for text in adopted().into_iter().flat_map(reach::missing_listeners) {
         overview.cluster.add_problem(Problem::of(Diagnosis::NoListener, text));
     }
@@ -52,16 +52,16 @@ pub fn run(arguments: &HealthArguments) -> ExitCode {
 }
 
 /// Reports a former member that still sends with another key, as after a restore on a new machine.
-fn old_machine(client: &mut Client, health: &Health) -> Option<Problem> {
+fn earlier_cluster_problem(client: &mut Client, health: &Health) -> Option<Problem> {
     if health.strangers.is_empty() || health.store.is_none() {
         return None;
     }
     let registry = Registry::read(client).inspect_err(|why| log::warn!("{why}")).ok();
     // Otherwise the sender was only removed.
     let registry = registry.filter(Registry::is_renewed)?;
-    let sends =
+    let is_sender =
         |it: &&Machine| any_address(&it.address).is_ok_and(|at| health.strangers.contains(&at));
-    let Machine { name, address, .. } = registry.machines.iter().find(sends)?;
+    let Machine { name, address, .. } = registry.machines.iter().find(is_sender)?;
     let text = format!(
         "{name} at {address} is no member, but sends with another key: an earlier cluster may be serving \
          beside this one"

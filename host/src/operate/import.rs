@@ -14,7 +14,7 @@ use coracle_store::Backup;
 use coracle_store::internal::memory::suitable_limit;
 
 use crate::cli::refuse;
-use crate::operate::backup::{self, Outdates};
+use crate::operate::backup::{self, Supersedes};
 use crate::operate::contents::{Contents, ETCD_SNAPSHOT};
 use crate::operate::restore::LARGE_VALUES;
 use crate::settings::sizes::{STORE_BYTES, STORE_KEYS, parse_size, store_capacity};
@@ -61,7 +61,7 @@ pub struct ImportArguments {
 
 /// Copies etcd and writes the backup.
 pub fn run(arguments: &ImportArguments) -> ExitCode {
-    // Before the options: somebody who takes FILE for the input has left them out.
+    // Check the file first: a user who mistakes FILE for the input has omitted the options.
     if let Err(why) = check_replaceable(&arguments.file) {
         return failed(format_args!(
             "error: no backup was saved: {}: {why}",
@@ -74,7 +74,7 @@ pub fn run(arguments: &ImportArguments) -> ExitCode {
             "--endpoints <URL,...> is required: it names the running etcd to copy into FILE".into(),
         );
     }
-    backup::save(&arguments.file, Outdates::ItsCopy, || copy(arguments))
+    backup::save(&arguments.file, Supersedes::SameState, || copy(arguments))
 }
 
 /// Refuses to write over anything but a backup.
@@ -122,7 +122,7 @@ fn capacity(arguments: &ImportArguments) -> io::Result<Capacity> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         file => file?,
     };
-    let usual = match file.filter(|file| file.own().is_some_and(|own| !own.witness)) {
+    let default = match file.filter(|file| file.own().is_some_and(|own| !own.witness)) {
         Some(file) => store_capacity(file)?,
         None => Capacity {
             keys: STORE_KEYS,
@@ -130,8 +130,8 @@ fn capacity(arguments: &ImportArguments) -> io::Result<Capacity> {
         },
     };
     Ok(Capacity {
-        keys: arguments.store_keys.unwrap_or(usual.keys),
-        bytes: arguments.store_bytes.unwrap_or(usual.bytes),
+        keys: arguments.store_keys.unwrap_or(default.keys),
+        bytes: arguments.store_bytes.unwrap_or(default.bytes),
     })
 }
 
@@ -178,8 +178,8 @@ fn explain(error: CopyError) -> String {
 
 fn describe(copied: &Copied, capacity: Capacity) {
     let Copied { backup, used, leases, has_large_values, latest } = copied;
-    let (keys, revision) = (counted(used.keys, "key"), backup.version());
-    let (leases, bytes) = (counted(*leases as u64, "lease"), ByteSize(used.bytes));
+    let (keys, revision) = (pluralize(used.keys, "key"), backup.version());
+    let (leases, bytes) = (pluralize(*leases as u64, "lease"), ByteSize(used.bytes));
     complain(format_args!(
         "copied {keys} and {leases}, which take {bytes} of a store of {}",
         ByteSize(capacity.bytes)
@@ -200,7 +200,7 @@ fn describe(copied: &Copied, capacity: Capacity) {
     }
 }
 
-fn counted(count: u64, noun: &str) -> String {
+fn pluralize(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 

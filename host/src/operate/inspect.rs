@@ -137,13 +137,13 @@ pub struct Inspection {
     state_repaired: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     contradicted_by: Option<u32>,
-    configuration: Option<Named>,
+    configuration: Option<ListedConfiguration>,
     snapshot: Option<Snapshot>,
     #[serde(skip_serializing_if = "Option::is_none")]
     database_bytes: Option<u64>,
     log: Log,
     #[serde(skip_serializing_if = "Option::is_none")]
-    entries: Option<Vec<Told>>,
+    entries: Option<Vec<ListedEntry>>,
 }
 
 #[derive(Serialize)]
@@ -160,7 +160,7 @@ impl From<MemberId> for Candidate {
 
 /// The effective configuration, which need not be committed (thesis 4.1).
 #[derive(Serialize)]
-struct Named {
+struct ListedConfiguration {
     index: u64,
     /// `None` if the entry cannot be decoded.
     members: Option<Vec<ListedMember>>,
@@ -200,7 +200,7 @@ struct Log {
 }
 
 #[derive(Serialize)]
-struct Told {
+struct ListedEntry {
     index: u64,
     term: u64,
     what: String,
@@ -257,7 +257,7 @@ impl Log {
 }
 
 /// The latest configuration in the log or the snapshot.
-fn configuration(recovered: &Recovered) -> Option<Named> {
+fn configuration(recovered: &Recovered) -> Option<ListedConfiguration> {
     let (index, members) = members(recovered)?;
     let member = |member: coracle::Member| ListedMember {
         id: member.member.id.0,
@@ -270,20 +270,20 @@ fn configuration(recovered: &Recovered) -> Option<Named> {
         witness: member.is_witness(),
     };
     let members = members.map(|members| members.into_iter().map(member).collect());
-    Some(Named { index: index.0, members })
+    Some(ListedConfiguration { index: index.0, members })
 }
 
-fn entries(recovered: &Recovered) -> Vec<Told> {
+fn entries(recovered: &Recovered) -> Vec<ListedEntry> {
     let stored = walk(&recovered.run, recovered.base.index.next()).flatten();
     let describe = |bytes: &[u8]| commands::decode(bytes).as_ref().map(commands::describe);
-    let told = stored.map(|stored| {
+    let listed = stored.map(|stored| {
         let what = match stored.entry() {
             Some(entry) => content(Some(entry), describe),
             None => format!("of the kind {}, which this program does not know", stored.kind),
         };
-        Told { index: stored.id.index.0, term: stored.id.term.0, what }
+        ListedEntry { index: stored.id.index.0, term: stored.id.term.0, what }
     });
-    told.collect()
+    listed.collect()
 }
 
 impl fmt::Display for Inspection {
@@ -304,7 +304,7 @@ impl fmt::Display for Inspection {
         }
         match &self.configuration {
             None => writeln!(f, "members       not known yet")?,
-            Some(named) => write!(f, "{named}")?,
+            Some(configuration) => write!(f, "{configuration}")?,
         }
         match &self.snapshot {
             None => writeln!(f, "snapshot      none")?,
@@ -319,7 +319,7 @@ impl fmt::Display for Inspection {
         write!(f, "{log}")?;
         if let Some(entries) = &self.entries {
             write!(f, "\n\n     index    term  entry")?;
-            for Told { index, term, what } in entries {
+            for ListedEntry { index, term, what } in entries {
                 write!(f, "\n{index:>10}  {term:>6}  {what}")?;
             }
         }
@@ -345,7 +345,7 @@ fn write_copies(is_repaired: bool, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     writeln!(f, "state         {copies}")
 }
 
-impl fmt::Display for Named {
+impl fmt::Display for ListedConfiguration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let index = self.index;
         let Some(members) = &self.members else {
@@ -368,11 +368,11 @@ impl fmt::Display for Log {
             writeln!(f, "log           empty, after index {base} of term {base_term}")?;
         } else {
             let first = base + 1;
-            let count = some(*count, "entry", "entries");
+            let count = pluralize(*count, "entry", "entries");
             write!(f, "log           index {first} to {last} (term {last_term}), ")?;
             writeln!(f, "{count}, {bytes} bytes, after index {base} of term {base_term}")?;
         }
-        let records = some(*records, "record", "records");
+        let records = pluralize(*records, "record", "records");
         match (self.first_segment, self.last_segment) {
             (0, _) => writeln!(f, "segments      none; the next start begins one")?,
             (first, last) if first == last => {
@@ -391,7 +391,7 @@ impl fmt::Display for Log {
     }
 }
 
-fn some(count: u64, one: &str, many: &str) -> String {
+fn pluralize(count: u64, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })
 }
 

@@ -40,7 +40,7 @@ enum MemberAction {
         json: bool,
         /// Which servers to ask.
         #[command(flatten)]
-        asking: Asking,
+        cluster: ClusterOptions,
     },
     /// Add a blank node that was started with --wait-to-be-added
     Add {
@@ -55,7 +55,7 @@ enum MemberAction {
         witness: bool,
         /// Which servers to ask.
         #[command(flatten)]
-        asking: Asking,
+        cluster: ClusterOptions,
     },
     /// Replace a member with a blank node
     ///
@@ -74,7 +74,7 @@ enum MemberAction {
         catch_up: Duration,
         /// Which servers to ask.
         #[command(flatten)]
-        asking: Asking,
+        cluster: ClusterOptions,
     },
     /// Remove a member
     Remove(Named),
@@ -90,7 +90,7 @@ struct Named {
     id: String,
     /// Which servers to ask.
     #[command(flatten)]
-    asking: Asking,
+    cluster: ClusterOptions,
 }
 
 /// `coracle transfer`.
@@ -101,11 +101,11 @@ pub struct TransferArguments {
     to: Option<String>,
     /// Which servers to ask.
     #[command(flatten)]
-    asking: Asking,
+    cluster: ClusterOptions,
 }
 
 #[derive(Args)]
-pub(super) struct Asking {
+pub(super) struct ClusterOptions {
     /// Which servers to ask.
     #[command(flatten)]
     servers: ServersArguments,
@@ -117,42 +117,42 @@ pub(super) struct Asking {
 /// Shows or changes the members.
 pub fn run(arguments: &MemberArguments) -> ExitCode {
     let (named, change, done): (_, fn(NodeId) -> Change, _) = match &arguments.action {
-        MemberAction::List { json, asking } => {
-            return show(asking, *json);
+        MemberAction::List { json, cluster } => {
+            return show(cluster, *json);
         }
-        MemberAction::Add { address, learner, witness, asking } => {
-            return add(asking, address, (*learner, *witness));
+        MemberAction::Add { address, learner, witness, cluster } => {
+            return add(cluster, address, (*learner, *witness));
         }
-        MemberAction::Replace { old, address, catch_up, asking } => {
-            return replace(asking, (old, address), *catch_up);
+        MemberAction::Replace { old, address, catch_up, cluster } => {
+            return replace(cluster, (old, address), *catch_up);
         }
         MemberAction::Remove(named) => (named, Change::Remove, "removed"),
         MemberAction::Promote(named) => (named, Change::Promote, "promoted"),
         MemberAction::Demote(named) => (named, Change::Demote, "demoted"),
     };
-    report(&named.asking, |session| {
+    report(&named.cluster, |session| {
         let id = id_of("member", &named.id, session);
         let change = change(id);
         let version = session.change_members(change)?;
-        let is_late = matches!(change, Change::Promote(id) if session.waits_for_vote(id));
-        let then = if is_late { PENDING_VOTE_NOTE } else { "" };
-        Ok(format!("{done}: node {id} (version {version}){then}"))
+        let is_vote_pending = matches!(change, Change::Promote(id) if session.waits_for_vote(id));
+        let note = if is_vote_pending { PENDING_VOTE_NOTE } else { "" };
+        Ok(format!("{done}: node {id} (version {version}){note}"))
     })
 }
 
 /// Prints the members. A read has no outcome to report on failure.
-fn show(asking: &Asking, json: bool) -> ExitCode {
-    let session = asking.session().map_err(|error| error.to_string());
+fn show(cluster: &ClusterOptions, json: bool) -> ExitCode {
+    let session = cluster.session().map_err(|error| error.to_string());
     let listing = session.and_then(|mut session| {
-        limit(&mut session, Some(asking.timeout));
-        let listing = session.listing(asking.timeout).map_err(Failure::why)?;
+        limit(&mut session, Some(cluster.timeout));
+        let listing = session.listing(cluster.timeout).map_err(Failure::why)?;
         check_source(&listing.list, &session).map(|()| listing)
     });
     match listing {
         Ok(mut listing) => {
             listing.names = adopted_names();
             if !listing.is_current && !listing.list.members.is_empty() {
-                complain(MAY_BE_OLD);
+                complain(STALE_LIST_WARNING);
             }
             give(&shown(&listing, json))
         }
@@ -181,7 +181,7 @@ pub fn check_source(list: &MemberList, session: &Session) -> Result<(), String> 
 
 /// Transfers leadership.
 pub fn transfer(arguments: &TransferArguments) -> ExitCode {
-    report(&arguments.asking, |session| {
+    report(&arguments.cluster, |session| {
         let to = arguments.to.as_deref().map(|to| id_of("transfer", to, session));
         Ok(format!("node {} leads", session.transfer(to)?))
     })
@@ -213,29 +213,36 @@ fn registered_id(name: &str, session: &Session) -> Option<u32> {
     registry.machines.iter().find(|machine| machine.name == name).map(|machine| machine.id)
 }
 
-fn add(asking: &Asking, address: &str, (is_learner, is_witness): (bool, bool)) -> ExitCode {
+fn add(
+    cluster: &ClusterOptions,
+    address: &str,
+    (is_learner, is_witness): (bool, bool),
+) -> ExitCode {
     // The session comes first, since its servers determine the key.
-    let found = (asking.session())
-        .and_then(|session| Ok((Newcomer::meet(address, asking.timeout)?, session)));
+    let found = (cluster.session())
+        .and_then(|session| Ok((Newcomer::meet(address, cluster.timeout)?, session)));
     let (newcomer, mut session) = match found {
         Ok(found) => found,
         Err(why) => return nothing_happened(&why),
     };
     let checked = newcomer.check_kind(is_witness).map_err(Failure::refused);
-    checked.and_then(|()| newcomer.add(&mut session, !is_learner)).map_or_else(ended, |version| {
-        let then = match (is_learner, is_witness) {
-            (true, _) => "",
-            (false, true) => WHEN_IT_ANSWERS,
-            (false, false) => PENDING_VOTE_NOTE,
-        };
-        give_done(&format!("added: node {} (version {version}){then}", newcomer.member.id))
-    })
+    checked.and_then(|()| newcomer.add(&mut session, !is_learner)).map_or_else(
+        report_failure,
+        |version| {
+            let note = match (is_learner, is_witness) {
+                (true, _) => "",
+                (false, true) => WITNESS_VOTE_NOTE,
+                (false, false) => PENDING_VOTE_NOTE,
+            };
+            give_done(&format!("added: node {} (version {version}){note}", newcomer.member.id))
+        },
+    )
 }
 
-fn replace(asking: &Asking, (old, address): (&str, &str), catch_up: Duration) -> ExitCode {
-    let found = asking.session().and_then(|session| {
+fn replace(cluster: &ClusterOptions, (old, address): (&str, &str), catch_up: Duration) -> ExitCode {
+    let found = cluster.session().and_then(|session| {
         let old = id_of("member", old, &session);
-        Ok((old, Newcomer::meet(address, asking.timeout)?, session))
+        Ok((old, Newcomer::meet(address, cluster.timeout)?, session))
     });
     let (old, newcomer, mut session) = match found {
         Ok(found) => found,
@@ -243,7 +250,7 @@ fn replace(asking: &Asking, (old, address): (&str, &str), catch_up: Duration) ->
     };
     match adding::replace(&mut session, old, &newcomer, catch_up) {
         Ok(answer) => give_done(&answer),
-        Err(Unfinished::Failed(failure)) => ended(failure),
+        Err(Unfinished::Failed(failure)) => report_failure(failure),
         Err(Unfinished::InPart(why)) => {
             complain(format_args!("done in part: {why}"));
             ExitCode::from(IN_PART)
@@ -252,15 +259,18 @@ fn replace(asking: &Asking, (old, address): (&str, &str), catch_up: Duration) ->
 }
 
 /// Runs a change and prints its result.
-fn report(asking: &Asking, ask: impl FnOnce(&mut Session) -> Result<String, Failure>) -> ExitCode {
-    let mut session = match asking.session() {
+fn report(
+    cluster: &ClusterOptions,
+    ask: impl FnOnce(&mut Session) -> Result<String, Failure>,
+) -> ExitCode {
+    let mut session = match cluster.session() {
         Ok(session) => session,
         Err(why) => return nothing_happened(&why),
     };
-    ask(&mut session).map_or_else(ended, |answer| give_done(&answer))
+    ask(&mut session).map_or_else(report_failure, |answer| give_done(&answer))
 }
 
-impl Asking {
+impl ClusterOptions {
     pub(super) fn session(&self) -> io::Result<Session> {
         let mut session = key::session(&self.servers.look_up()?)?;
         session.limit(self.timeout);
@@ -272,7 +282,7 @@ pub(super) fn nothing_happened(why: &io::Error) -> ExitCode {
     failed(format_args!("error: {why}; nothing happened"))
 }
 
-pub(super) fn ended(failure: Failure) -> ExitCode {
+pub(super) fn report_failure(failure: Failure) -> ExitCode {
     let status = ExitCode::from(failure.status());
     complain(failure);
     status
@@ -295,9 +305,9 @@ fn shown(listing: &Listing, json: bool) -> String {
 
 /// The time for a lookup that a command can do without.
 const LOOKUP_LIMIT: Duration = Duration::from_secs(1);
-const MAY_BE_OLD: &str = "this list may be old: none of its members knows a leader, so either a majority is \
+const STALE_LIST_WARNING: &str = "this list may be old: none of its members knows a leader, so either a majority is \
     down or the node that answered was removed";
 /// Appended to the result for a future voter.
 pub const PENDING_VOTE_NOTE: &str = "; it gets its vote when it has the log";
 /// Appended to the result for a witness.
-const WHEN_IT_ANSWERS: &str = "; it gets its vote when it has answered the leader";
+const WITNESS_VOTE_NOTE: &str = "; it gets its vote when it has answered the leader";

@@ -16,7 +16,7 @@ use coracle_store::{STANDARD_CAPACITY, Store};
 use num_bigint::BigInt;
 
 use crate::cli::refuse;
-use crate::operate::confirmation::{self, UNWANTED};
+use crate::operate::confirmation::{self, NOT_CONFIRMED_STATUS};
 use crate::operate::inspect;
 use crate::os;
 use crate::settings::servers::look_up_one;
@@ -60,20 +60,22 @@ pub fn run(arguments: &RecoverArguments) -> ExitCode {
     };
     match recovered {
         Ok(answer) => give_done(&answer),
-        Err(End::Unwanted) => {
+        Err(RecoverError::NotConfirmed) => {
             complain(
                 "not recovered: not confirmed; nothing was changed (--yes confirms without being asked)",
             );
-            ExitCode::from(UNWANTED)
+            ExitCode::from(NOT_CONFIRMED_STATUS)
         }
-        Err(End::Nothing(why)) => failed(format_args!("error: {why}; nothing was changed")),
-        Err(End::Said(why)) => failed(format_args!("error: {why}")),
-        Err(End::Failure(failure)) => {
+        Err(RecoverError::Unchanged(why)) => {
+            failed(format_args!("error: {why}; nothing was changed"))
+        }
+        Err(RecoverError::Explained(why)) => failed(format_args!("error: {why}")),
+        Err(RecoverError::Failure(failure)) => {
             let status = ExitCode::from(failure.status());
             complain(failure);
             status
         }
-        Err(End::Unknown(why)) => {
+        Err(RecoverError::Unknown(why)) => {
             complain(format_args!("outcome unknown: {why}"));
             ExitCode::from(UNKNOWN)
         }
@@ -81,20 +83,20 @@ pub fn run(arguments: &RecoverArguments) -> ExitCode {
 }
 
 /// Why the recovery failed, or why its outcome is unknown.
-enum End {
+enum RecoverError {
     /// It was not confirmed.
-    Unwanted,
+    NotConfirmed,
     /// Nothing was changed.
-    Nothing(String),
+    Unchanged(String),
     /// Nothing was changed, and the message already says so.
-    Said(String),
+    Explained(String),
     Failure(Failure),
     Unknown(String),
 }
 
-impl From<io::Error> for End {
+impl From<io::Error> for RecoverError {
     fn from(error: io::Error) -> Self {
-        Self::Said(error.to_string())
+        Self::Explained(error.to_string())
     }
 }
 
@@ -110,20 +112,20 @@ struct Plan<'a> {
     meter: Meter,
 }
 
-fn recover_machine(arguments: &RecoverArguments) -> Result<String, End> {
+fn recover_machine(arguments: &RecoverArguments) -> Result<String, RecoverError> {
     let survivor = Survivor::open(arguments.ignore_running)?;
     let mut paused = survivor.pause()?;
     let mut plan = examine(survivor.data_dir())?;
     say(&plan.report)?;
     if !arguments.yes {
-        // The node runs while the question is open, which may be for long, or end with Ctrl-C.
+        // Let the node run while the prompt waits, which may take long or end with Ctrl-C.
         let shown = (plan.epoch, plan.last);
         drop((plan, paused));
         ask(false)?;
         paused = survivor.pause()?;
         plan = examine(survivor.data_dir())?;
         if (plan.epoch, plan.last) != shown {
-            return Err(End::Nothing(
+            return Err(RecoverError::Unchanged(
                 "the data has changed in the meantime: look again".to_owned(),
             ));
         }
@@ -133,7 +135,7 @@ fn recover_machine(arguments: &RecoverArguments) -> Result<String, End> {
     Ok(answer)
 }
 
-fn recover_directory(path: &Path, arguments: &RecoverArguments) -> Result<String, End> {
+fn recover_directory(path: &Path, arguments: &RecoverArguments) -> Result<String, RecoverError> {
     // A broken file must not prevent a recovery elsewhere.
     let file = config_file::current().inspect_err(|why| complain(format_args!("warning: {why}")));
     let own = file.unwrap_or_default().filter(|file| file.is_data_dir(path));
@@ -146,7 +148,7 @@ fn recover_directory(path: &Path, arguments: &RecoverArguments) -> Result<String
     plan.perform(START_IT)
 }
 
-fn examine(path: &Path) -> Result<Plan<'_>, End> {
+fn examine(path: &Path) -> Result<Plan<'_>, RecoverError> {
     // The stored capacity replaces this one.
     let mut store = machine(&BigInt::ZERO, STANDARD_CAPACITY);
     let meter = Meter::for_directory(path);
@@ -154,26 +156,30 @@ fn examine(path: &Path) -> Result<Plan<'_>, End> {
     let recovery = meter.during("reading the data", || Recovery::read(path, store));
     // Read second, so that a change between the two reads aborts the recovery. Its errors are more
     // detailed.
-    let (seen, report) = look(path, &meter).map_err(|why| {
+    let (stored, report) = look(path, &meter).map_err(|why| {
         let is_address = !path.exists() && path.to_string_lossy().contains(':');
-        End::Said(if is_address { format!("{why}. A running node takes --server") } else { why })
+        RecoverError::Explained(if is_address {
+            format!("{why}. A running node takes --server")
+        } else {
+            why
+        })
     })?;
-    let recovery = recovery.map_err(|failure| End::Nothing(failure.why()))?;
-    let (Some(Identity { id, .. }), Some(hard)) = (seen.identity, seen.hard) else {
-        return Err(End::Nothing("the directory holds no state".to_owned()));
+    let recovery = recovery.map_err(|failure| RecoverError::Unchanged(failure.why()))?;
+    let (Some(Identity { id, .. }), Some(hard)) = (stored.identity, stored.hard) else {
+        return Err(RecoverError::Unchanged("the directory holds no state".to_owned()));
     };
-    let report = format!("{report}\n\n{}", warning(id, &seen)?);
-    Ok(Plan { path, id, epoch: hard.epoch, last: seen.last, report, recovery, meter })
+    let report = format!("{report}\n\n{}", warning(id, &stored)?);
+    Ok(Plan { path, id, epoch: hard.epoch, last: stored.last, report, recovery, meter })
 }
 
 impl Plan<'_> {
-    fn perform(self, advice: &str) -> Result<String, End> {
+    fn perform(self, advice: &str) -> Result<String, RecoverError> {
         let Self { path, id, recovery, meter, .. } = self;
         meter.during("recovering", || os::recover(recovery)).map_err(|failure| match failure {
-            Failure::Refused(why) => End::Nothing(why.to_string()),
-            Failure::Unknown(why) => End::Unknown(why.to_string()),
+            Failure::Refused(why) => RecoverError::Unchanged(why.to_string()),
+            Failure::Unknown(why) => RecoverError::Unknown(why.to_string()),
         })?;
-        let (_, report) = look(path, &meter).map_err(End::Unknown)?;
+        let (_, report) = look(path, &meter).map_err(RecoverError::Unknown)?;
         Ok(format!("{report}\n\nrecovered: node {id} is now a cluster of its own. {advice}"))
     }
 }
@@ -183,12 +189,13 @@ fn look(path: &Path, meter: &Meter) -> Result<(Recovered, inspect::Inspection), 
 }
 
 /// Explains what may be lost, and what the operator must do.
-fn warning(id: NodeId, seen: &Recovered) -> Result<String, End> {
+fn warning(id: NodeId, stored: &Recovered) -> Result<String, RecoverError> {
     let mut text = format!(
         "This starts a new cluster that consists of node {id} alone, with the data shown above:"
     );
-    let applied = seen.snapshot.as_ref().map_or(Index::ZERO, |Kept { applied, .. }| applied.index);
-    let EntryId { index: last, .. } = seen.last;
+    let applied =
+        stored.snapshot.as_ref().map_or(Index::ZERO, |Kept { applied, .. }| applied.index);
+    let EntryId { index: last, .. } = stored.last;
     let count = last.since(applied);
     if count > 0 {
         let first = applied.next();
@@ -199,19 +206,24 @@ fn warning(id: NodeId, seen: &Recovered) -> Result<String, End> {
              stored, so there\n  may be commands among them that no client was told are done."
         );
     }
-    let _written = write!(text, "\n{LOST}");
-    let others: Vec<String> = others(id, seen)?.iter().map(ToString::to_string).collect();
+    let _written = write!(text, "\n{LOSS_WARNING}");
+    let others: Vec<String> = others(id, stored)?.iter().map(ToString::to_string).collect();
     if !others.is_empty() {
-        let _written =
-            write!(text, "\n- The other members were: {}. {NEVER_AGAIN}", others.join(", "));
+        let _written = write!(
+            text,
+            "\n- The other members were: {}. {OLD_MEMBERS_WARNING}",
+            others.join(", ")
+        );
     }
     Ok(text)
 }
 
 /// The other members. Without this list, the operator would not be warned to stop them.
-fn others(id: NodeId, seen: &Recovered) -> Result<Vec<NodeId>, End> {
-    let Some((_, Some(members))) = coracle_server::internal::members(seen) else {
-        return Err(End::Nothing("the directory holds no readable list of members".to_owned()));
+fn others(id: NodeId, stored: &Recovered) -> Result<Vec<NodeId>, RecoverError> {
+    let Some((_, Some(members))) = coracle_server::internal::members(stored) else {
+        return Err(RecoverError::Unchanged(
+            "the directory holds no readable list of members".to_owned(),
+        ));
     };
     let mut others: Vec<NodeId> = members.iter().map(|member| member.member.id).collect();
     others.dedup();
@@ -219,12 +231,12 @@ fn others(id: NodeId, seen: &Recovered) -> Result<Vec<NodeId>, End> {
     Ok(others)
 }
 
-fn recover_live(name: &str, arguments: &RecoverArguments) -> Result<String, End> {
+fn recover_live(name: &str, arguments: &RecoverArguments) -> Result<String, RecoverError> {
     let address = look_up_one("--server", name);
     let session = address.and_then(|address| key::session(&[server(address)]));
-    let mut session = session.map_err(|why| End::Nothing(why.to_string()))?;
+    let mut session = session.map_err(|why| RecoverError::Unchanged(why.to_string()))?;
     session.limit(arguments.timeout);
-    let status = session.status(0).map_err(|failure| End::Nothing(failure.why()))?;
+    let status = session.status(0).map_err(|failure| RecoverError::Unchanged(failure.why()))?;
     let Status { member, epoch, role, term, commit, last, .. } = status;
     let id = member.id;
     say(&format_args!(
@@ -232,11 +244,11 @@ fn recover_live(name: &str, arguments: &RecoverArguments) -> Result<String, End>
          {term}\nlog           up to index {} (term {}), known to be committed up to {commit}\n\n\
          This starts a new cluster that consists of node {id} alone, with the data it holds:\n\
          - Entries after index {commit} take effect too, even if no client was told that they are \
-         done.\n{LOST}\n- {OTHERS_LIVE}",
+         done.\n{LOSS_WARNING}\n- {STOP_OTHERS}",
         member.incarnation, last.index, last.term
     ))?;
     ask(arguments.yes)?;
-    let (epoch, first) = session.found_alone(epoch).map_err(End::Failure)?;
+    let (epoch, first) = session.found_alone(epoch).map_err(RecoverError::Failure)?;
     Ok(format!(
         "recovered: node {id} is now a cluster of its own, in epoch {epoch}, with all entries\n\
          before index {}. {RESTART_OTHERS}",
@@ -244,26 +256,27 @@ fn recover_live(name: &str, arguments: &RecoverArguments) -> Result<String, End>
     ))
 }
 
-fn say(what: &dyn std::fmt::Display) -> Result<(), End> {
-    print(what).map_err(|error| unwritten(&error))
+fn say(what: &dyn std::fmt::Display) -> Result<(), RecoverError> {
+    print(what).map_err(|error| write_error(&error))
 }
 
-fn unwritten(error: &io::Error) -> End {
-    End::Nothing(format!("the report cannot be written: {error}"))
+fn write_error(error: &io::Error) -> RecoverError {
+    RecoverError::Unchanged(format!("the report cannot be written: {error}"))
 }
 
 /// Asks for confirmation unless `--yes` was given.
-fn ask(is_wanted: bool) -> Result<(), End> {
-    (is_wanted || confirmation::ask().map_err(|error| unwritten(&error))?).ok_or(End::Unwanted)
+fn ask(is_confirmed: bool) -> Result<(), RecoverError> {
+    (is_confirmed || confirmation::ask().map_err(|error| write_error(&error))?)
+        .ok_or(RecoverError::NotConfirmed)
 }
 
-const LOST: &str =
+const LOSS_WARNING: &str =
     "- Entries that this node lacks are lost, even if a client was told that they are done.
 - Client sessions end: a command in progress may have taken effect or not.";
-const NEVER_AGAIN: &str = "Never start them again with their
+const OLD_MEMBERS_WARNING: &str = "Never start them again with their
   old data: they could keep running as a second cluster beside this one. Stop them now, and keep them
   from starting.";
-const OTHERS_LIVE: &str =
+const STOP_OTHERS: &str =
     "Stop all other nodes of the old cluster first, also those that this node cannot reach:
   they could keep running as a second cluster beside this one.";
 const START_IT: &str = "Start it as before.

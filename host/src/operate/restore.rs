@@ -57,19 +57,19 @@ pub struct RestoreArguments {
     #[arg(long)]
     no_invitation: bool,
     /// Id of the node that will use the directory [default: 1]
-    #[arg(long, value_name = "ID", requires = "data_dir", help_heading = BY_HAND)]
+    #[arg(long, value_name = "ID", requires = "data_dir", help_heading = FLAGS_HEADING)]
     #[arg(conflicts_with_all = MACHINE_OPTIONS)]
     id: Option<u32>,
     /// As root, give the files to this user, by name or as UID:GID [default: the owner of the
     /// directory, or of its parent]
-    #[arg(long, value_name = "USER", value_parser = parse_owner, help_heading = BY_HAND)]
+    #[arg(long, value_name = "USER", value_parser = parse_owner, help_heading = FLAGS_HEADING)]
     #[arg(requires = "data_dir", conflicts_with_all = MACHINE_OPTIONS)]
     owner: Option<(u32, u32)>,
     #[command(flatten, next_help_heading = "If the node will have a smaller log than usual")]
     log: LogArguments,
 }
 
-/// Where in which cluster a backup was taken.
+/// The cluster and the entry at which a backup was taken.
 #[derive(Clone, Copy)]
 struct Source {
     epoch: Epoch,
@@ -89,7 +89,9 @@ pub fn run(arguments: &RestoreArguments) -> ExitCode {
     let RestoreArguments { machine, force, profile, no_invitation, .. } = arguments;
     let sets_up = machine.has_machine_options() || *force || profile.is_some() || *no_invitation;
     let restored = match machine.data_dir.as_deref().filter(|_| !sets_up) {
-        Some(directory) => by_hand(arguments, directory, source, store).map(|it| give_done(&it)),
+        Some(directory) => {
+            into_directory(arguments, directory, source, store).map(|it| give_done(&it))
+        }
         None => on_this_machine(arguments, source, store).map(|()| ExitCode::SUCCESS),
     };
     restored.unwrap_or_else(|error| match error.downcast::<Failure>() {
@@ -106,11 +108,12 @@ pub fn run(arguments: &RestoreArguments) -> ExitCode {
 /// Makes this machine the first one of the new cluster. Standard output has only the invitation.
 fn on_this_machine(arguments: &RestoreArguments, source: Source, store: Store) -> io::Result<()> {
     let profile = arguments.profile.map(|profile| ("profile".to_owned(), profile.to_string()));
-    let limits = enlarged(&store).map(store_options).unwrap_or_default();
+    let limits = custom_capacity(&store).map(store_options).unwrap_or_default();
     // An existing file keeps its own limits. A broken one is reported below.
     if let Ok(Some(file)) = config_file::current() {
         let own = store_capacity(file)?;
-        let lacking = enlarged(&store).filter(|it| it.keys > own.keys || it.bytes > own.bytes);
+        let lacking =
+            custom_capacity(&store).filter(|it| it.keys > own.keys || it.bytes > own.bytes);
         lacking.into_iter().for_each(|capacity| complain(advice(capacity)));
     }
     let restoration = Restoration {
@@ -131,8 +134,8 @@ fn on_this_machine(arguments: &RestoreArguments, source: Source, store: Store) -
     restoration.run(|target: &Target<'_>| write(arguments, target, source, store).map_err(refused))
 }
 
-/// Only writes a directory, and says how to go on.
-fn by_hand(
+/// Only writes a directory, and returns the next steps for the operator.
+fn into_directory(
     arguments: &RestoreArguments,
     directory: &Path,
     source: Source,
@@ -145,15 +148,15 @@ fn by_hand(
     if let Some(file) = own.filter(|_| !arguments.ignore_running) {
         renewal::check_others_stopped(file, &Registry::of(&store)?.machines)?;
     }
-    let is_remembered = own.is_some() && directory.is_dir();
+    let has_lineage = own.is_some() && directory.is_dir();
     let after =
-        if is_remembered { lineage::floor(directory, source.last.index)? } else { Index::ZERO };
+        if has_lineage { lineage::floor(directory, source.last.index)? } else { Index::ZERO };
     let own = own.and_then(ConfigFile::own).map(|own| own.id);
     let id = arguments.id.or(own).unwrap_or(1);
-    let limits = enlarged(&store);
+    let limits = custom_capacity(&store);
     let target = Target { path: directory, data_dir: directory, id, after, machines: &[] };
     let (first, mut text) = write(arguments, &target, source, store)?;
-    if is_remembered {
+    if has_lineage {
         lineage::reach(directory, first)?;
     }
     text.extend(limits.map(|capacity| format!("\n{}", advice(capacity))));
@@ -185,16 +188,17 @@ Stop all nodes of the old cluster. Then start this node, at any address:
     Ok(text)
 }
 
-/// Fills an empty directory, and returns the first index and a description. A [`Failure`] says what has become of it.
+/// Fills an empty directory, and returns the first index and a description. A [`Failure`] says what
+/// state the directory is in.
 fn write(
     arguments: &RestoreArguments,
     &Target { path, data_dir, id, after, machines }: &Target<'_>,
     Source { epoch, last }: Source,
     mut store: Store,
 ) -> io::Result<(Index, String)> {
-    // Only the clock tells a machine of an earlier restore that ran elsewhere.
+    // Only the clock can keep versions above those of an earlier restore on another machine.
     let elapsed = date().checked_sub(VERSION_ORIGIN);
-    let skipped = elapsed.map_or(0, |it| it.as_micros() / VERSION_TIME.as_micros());
+    let skipped = elapsed.map_or(0, |it| it.as_micros() / TIME_PER_VERSION.as_micros());
     let index = last.index.plus(u64::try_from(skipped).unwrap_or(u64::MAX).min(MAX_VERSION));
     let index = index.max(after).max(Index(arguments.after_version.unwrap_or(0))).next();
     let (log, last) = (&arguments.log, EntryId { index, ..last });
@@ -236,7 +240,7 @@ fn advice(Capacity { keys, bytes }: Capacity) -> String {
 }
 
 /// The store's capacity, if that exceeds the default.
-fn enlarged(store: &Store) -> Option<Capacity> {
+fn custom_capacity(store: &Store) -> Option<Capacity> {
     Some(store.capacity()).filter(|it| it.keys > STORE_KEYS || it.bytes > STORE_BYTES)
 }
 
@@ -252,15 +256,15 @@ fn parse_owner(text: &str) -> Result<(u32, u32), String> {
     Err("there is no such user: write a user's name, or numbers such as 1000:1000".to_owned())
 }
 
-/// A restore skips one version for each such time since [`VERSION_ORIGIN`]. Few clusters write faster
-/// for long, and ten restores stay below 10^14 until 2040.
-const VERSION_TIME: Duration = Duration::from_micros(100);
+/// A restore skips one version per such interval since [`VERSION_ORIGIN`]. Few clusters write
+/// faster for long, and ten restores stay below 10^14 until 2040.
+const TIME_PER_VERSION: Duration = Duration::from_micros(100);
 /// The start of 2012, which is so long ago that a restore skips more than a recovery does at random.
 const VERSION_ORIGIN: Duration = Duration::from_secs(1_325_376_000);
 /// Leaves room for further restores below 2^53.
 const MAX_VERSION: u64 = 1 << 52;
 pub const LARGE_VALUES: &str =
     "warning: some values exceed 1 MiB: to write such values, the servers need `etcd-large = true`";
-const BY_HAND: &str = "For a node that is started with flags";
+const FLAGS_HEADING: &str = "For a node that is started with flags";
 const MACHINE_OPTIONS: [&str; 7] =
     ["name", "address", "no_start", "timeout", "force", "profile", "no_invitation"];

@@ -24,7 +24,7 @@ pub struct ResumeArguments {
     ignore_running: bool,
 }
 
-/// Lifts the stop.
+/// Lets the node run again.
 ///
 /// # Errors
 /// If the other cluster still runs, the directory cannot be changed, or the node does not start.

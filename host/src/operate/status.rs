@@ -71,20 +71,20 @@ pub fn run(arguments: &StatusArguments) -> ExitCode {
     loop {
         match show(arguments, &mut session) {
             Ok(()) => {}
-            Err(Silence::Output(_)) => return ExitCode::SUCCESS,
-            Err(why @ Silence::Node(_)) => complain(why),
+            Err(StatusError::Output(_)) => return ExitCode::SUCCESS,
+            Err(why @ StatusError::Node(_)) => complain(why),
         }
         thread::sleep(interval);
     }
 }
 
 /// The reason that no status is available.
-enum Silence {
+enum StatusError {
     Node(Failure),
     Output(io::Error),
 }
 
-impl fmt::Display for Silence {
+impl fmt::Display for StatusError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Node(Failure::Refused(why) | Failure::Unknown(why)) => write!(f, "error: {why}"),
@@ -110,8 +110,8 @@ fn versions(session: &Session) -> Option<Versions> {
     Some(Versions::of(&statuses.ok()?))
 }
 
-fn show(arguments: &StatusArguments, session: &mut Session) -> Result<(), Silence> {
-    let mut report = session.report().map_err(Silence::Node)?;
+fn show(arguments: &StatusArguments, session: &mut Session) -> Result<(), StatusError> {
+    let mut report = session.report().map_err(StatusError::Node)?;
     report.names = adopted_names();
     // The JSON is the node's own report, and polling it must cost the other members nothing.
     if !arguments.json && !report.peers.is_empty() {
@@ -124,9 +124,9 @@ fn show(arguments: &StatusArguments, session: &mut Session) -> Result<(), Silenc
         report.warn(problem.kind, format!("{}: {}", problem.text, problem.remedy));
     }
     let text = if arguments.json {
-        serde_json::to_string(&report).map_err(|error| Silence::Output(error.into()))?
+        serde_json::to_string(&report).map_err(|error| StatusError::Output(error.into()))?
     } else if arguments.watch.is_some() && os::stdout().is_terminal() {
-        crate::text::print::clear_screen().map_err(Silence::Output)?;
+        crate::text::print::clear_screen().map_err(StatusError::Output)?;
         report.to_string()
     } else {
         report.to_string()
@@ -135,7 +135,7 @@ fn show(arguments: &StatusArguments, session: &mut Session) -> Result<(), Silenc
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe && arguments.watch.is_none() => {
             Ok(())
         }
-        printed => printed.map_err(Silence::Output),
+        printed => printed.map_err(StatusError::Output),
     }
 }
 

@@ -7,8 +7,8 @@ use clap::Args;
 use coracle::Version;
 use coracle_server::internal::SessionInternals;
 
-use crate::operate::confirmation::{self, UNWANTED};
-use crate::operate::member::{Asking, ended, nothing_happened};
+use crate::operate::confirmation::{self, NOT_CONFIRMED_STATUS};
+use crate::operate::member::{ClusterOptions, nothing_happened, report_failure};
 use crate::text::print::{complain, give_done, print};
 
 /// Arguments of `coracle upgrade`.
@@ -19,26 +19,26 @@ pub struct UpgradeArguments {
     yes: bool,
     /// Which servers to ask.
     #[command(flatten)]
-    asking: Asking,
+    cluster: ClusterOptions,
 }
 
 /// Checks the members, asks for confirmation, and switches.
 pub fn run(arguments: &UpgradeArguments) -> ExitCode {
-    let mut session = match arguments.asking.session() {
+    let mut session = match arguments.cluster.session() {
         Ok(session) => session,
         Err(why) => return nothing_happened(&why),
     };
     match session.needs_upgrade() {
         Ok(true) => {}
         Ok(false) => return give_done(&"the cluster has wide sessions already"),
-        Err(failure) => return ended(failure),
+        Err(failure) => return report_failure(failure),
     }
     match if arguments.yes { Ok(true) } else { ask() } {
         // This checks the members again, since the answer may have taken long.
-        Ok(true) => session.upgrade().map_or_else(ended, |()| give_done(&DONE)),
+        Ok(true) => session.upgrade().map_or_else(report_failure, |()| give_done(&DONE)),
         Ok(false) => {
             complain(NOT_CONFIRMED);
-            ExitCode::from(UNWANTED)
+            ExitCode::from(NOT_CONFIRMED_STATUS)
         }
         Err(why) => nothing_happened(&why),
     }

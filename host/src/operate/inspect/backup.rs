@@ -32,11 +32,11 @@ pub fn load(path: &Path) -> Result<(Backup, Store), String> {
         (path.display().to_string(), read_file(path))
     };
     let backup = backup.map_err(|error| format!("{name}: {error}"))?;
-    let named = |error| format!("{name}: {error}");
+    let with_name = |error| format!("{name}: {error}");
     let mut store = machine(&BigInt::ZERO, STANDARD_CAPACITY);
     let meter = Meter::new(backup.as_bytes().len() as u64);
     meter.follow(&mut store);
-    let store = meter.during("loading the store", || backup.load(store)).map_err(named)?;
+    let store = meter.during("loading the store", || backup.load(store)).map_err(with_name)?;
     Ok((backup, store))
 }
 

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::{Candidate, explain};
 
-/// All of it, in the order in which it is shown.
+/// The contents of a witness's directory, in display order.
 #[derive(Serialize)]
 pub struct WitnessReport {
     directory: String,
@@ -21,7 +21,8 @@ pub struct WitnessReport {
     vote: Option<Candidate>,
     /// Whether a copy must be written again.
     state_repaired: bool,
-    /// The last entry that a leader has shown it; zeros while the servers were a majority in all terms.
+    /// The last entry that a leader has shown it; zeros if the servers have always formed a
+    /// majority.
     seen: Seen,
 }
 
@@ -31,10 +32,10 @@ struct Seen {
     term: u64,
 }
 
-/// What the directory holds; none if it is not a witness's. Nothing is changed.
+/// Reads the directory without changing it. Returns `None` if it is not a witness's.
 ///
 /// # Errors
-/// Why no witness can go on from it.
+/// Why no witness could start from it.
 pub fn look(path: &Path) -> Result<Option<WitnessReport>, String> {
     let files = ReadOnly::look(path).map_err(|error| explain(&error))?;
     let ballot = Ballot::read(&files).map_err(|error| explain(&error))?;

@@ -79,14 +79,14 @@ impl Newcomer {
         session.change_members(Change::Add { member, sizes, address, is_voter })
     }
 
-    /// Checks that the node is a witness exactly if one is meant.
+    /// Checks that the node is a witness if and only if one is expected.
     ///
     /// # Errors
     /// A message with the remedy.
-    pub fn check_kind(&self, is_witness_meant: bool) -> Result<(), String> {
+    pub fn check_kind(&self, expects_witness: bool) -> Result<(), String> {
         let Self { member, address, is_witness, .. } = self;
         let id = member.id;
-        match (is_witness, is_witness_meant) {
+        match (is_witness, expects_witness) {
             (true, false) => Err(format!(
                 "node {id} at {address} is a witness, which votes but holds no data: add it with --witness, or \
                  start it without that option"
@@ -119,16 +119,16 @@ impl Newcomer {
             } else {
                 session.listing(ASK_LEADER_AFTER).map(|it| it.list)
             };
-            let now = match list {
+            let state = match list {
                 Ok(list) => match list.find(self.member).map(|named| named.part) {
-                    Some(now) if now == part && list.is_settled() => return Ok(list.version),
-                    Some(now) => format!("node {id} is a {now}"),
+                    Some(state) if state == part && list.is_settled() => return Ok(list.version),
+                    Some(state) => format!("node {id} is a {state}"),
                     None => format!("node {id} is not a member"),
                 },
                 Err(failure) => failure.why(),
             };
             if Instant::now() >= deadline {
-                return Err(format!("{now} after {} s", limit.as_secs_f32()));
+                return Err(format!("{state} after {} s", limit.as_secs_f32()));
             }
             thread::sleep(PAUSE);
         }
@@ -147,24 +147,25 @@ pub fn replace(
 ) -> Result<String, Unfinished> {
     let id = new.member.id;
     let list = session.members().map_err(Unfinished::Failed)?;
-    let mut of_old = list.members.iter().filter(|named| named.member.id == old);
-    let is_other = |named: &&Member| named.member != new.member;
-    let Some(replaced) = of_old.find(is_other) else {
+    let mut with_old_id = list.members.iter().filter(|listed| listed.member.id == old);
+    let is_other = |listed: &&Member| listed.member != new.member;
+    let Some(replaced) = with_old_id.find(is_other) else {
         let why = format!("no other member has the id {old}");
         return Err(Unfinished::Failed(Failure::refused(why)));
     };
     if replaced.is_witness() != new.is_witness {
-        let (is, not) = if new.is_witness { ("server", "witness") } else { ("witness", "server") };
+        let (old_kind, new_kind) =
+            if new.is_witness { ("server", "witness") } else { ("witness", "server") };
         return Err(Unfinished::Failed(Failure::refused(format!(
-            "node {old} is a {is}, and the node at {} a {not}: start a {is} in its place, or add the {not} under \
+            "node {old} is a {old_kind}, and the node at {} a {new_kind}: start a {old_kind} in its place, or add the {new_kind} under \
              another id and then remove node {old}",
             new.address
         ))));
     }
     let part = if replaced.part == Part::Learner { Part::Learner } else { Part::Voter };
-    // One that an earlier attempt has added is not added again.
-    let named = list.find(new.member);
-    if named.is_none() {
+    // Skip a node that an earlier attempt has added.
+    let listed = list.find(new.member);
+    if listed.is_none() {
         let version = new.add(session, part == Part::Voter).map_err(|failure| match failure {
             Failure::Refused(_) => Unfinished::Failed(failure),
             Failure::Unknown(why) => {
@@ -172,7 +173,7 @@ pub fn replace(
             }
         })?;
         say(&format!("added: node {id} (version {version})"));
-    } else if id != old && named.is_some_and(|named| named.part == part) {
+    } else if id != old && listed.is_some_and(|listed| listed.part == part) {
         // It may also be another member, by mistake.
         complain(format_args!("node {id} is a member already: node {old} is only removed"));
     }
@@ -182,8 +183,8 @@ pub fn replace(
              from there"
         ))
     })?;
-    let is_now = if part == Part::Voter { "promoted" } else { "a learner" };
-    let settled = format!("{is_now}: node {id} (version {version})");
+    let outcome = if part == Part::Voter { "promoted" } else { "a learner" };
+    let settled = format!("{outcome}: node {id} (version {version})");
     if id == old {
         return Ok(settled);
     }
