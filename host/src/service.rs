@@ -141,8 +141,8 @@ enum Verb {
 pub fn run(arguments: &ServiceArguments) -> ExitCode {
     let done = match &arguments.verb {
         Verb::Add(arguments) => add::run(arguments),
-        Verb::Remove { name, machine: None } => remove::here(name),
-        Verb::Remove { name, machine: Some(machine) } => remove::gone(name, machine),
+        Verb::Remove { name, machine: None } => remove::from_this_machine(name),
+        Verb::Remove { name, machine: Some(machine) } => remove::from_lost_machine(name, machine),
         Verb::List { name, json, servers } => list::run(name.as_deref(), *json, servers),
         Verb::Move { name, machine, force, servers } => {
             moving::run(name, machine.as_deref(), *force, servers)
@@ -151,7 +151,7 @@ pub fn run(arguments: &ServiceArguments) -> ExitCode {
         Verb::Maintenance(arguments) => maintenance::run(arguments),
         Verb::Run { name, servers } => run::run(name, servers),
         Verb::Clear { addresses } => {
-            // One failure must not keep the others.
+            // One failure must not leave the other addresses in place.
             let cleared: Vec<_> = addresses.iter().copied().map(addresses::clear).collect();
             cleared.into_iter().collect::<io::Result<()>>().map(|()| ExitCode::SUCCESS)
         }

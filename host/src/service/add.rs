@@ -33,7 +33,7 @@ enum Change {
 pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
     let site = Site::new(&arguments.name)?;
     let old = site.load_to_replace()?;
-    let definition = wanted(&site, arguments, old.as_ref())?;
+    let definition = requested_definition(&site, arguments, old.as_ref())?;
     // A file that was only copied here has passed no check, and owns no address.
     let was_added = !arguments.existing || site.lock_agent()?.is_none();
     let running = control::definition(&site)?;
@@ -61,8 +61,8 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
         complain(format_args!("note: {} gives {name} up to change {part}", site.machine));
     }
     let is_new = earlier.is_none_or(|earlier| earlier.needs_restart(&definition).is_some());
-    let watched_turns = is_new.then_some(known.last_token);
-    let start = FirstStart::new(&site, &definition, known.is_established, watched_turns)?;
+    let earlier_token = is_new.then_some(known.last_token);
+    let start = FirstStart::new(&site, &definition, known.is_established, earlier_token)?;
     define(systemd.as_ref(), &site, &definition, change)?;
     if systemd.is_none() && change != Change::Live {
         let path = site.path();
@@ -104,7 +104,7 @@ pub fn run(arguments: &AddArguments) -> io::Result<ExitCode> {
 }
 
 /// The definition that the arguments ask for.
-fn wanted(
+fn requested_definition(
     site: &Site,
     arguments: &AddArguments,
     old: Option<&Definition>,
@@ -133,18 +133,18 @@ fn with_default_ttl(
     old: Option<&Definition>,
 ) -> io::Result<Definition> {
     let new = &definition;
-    let mut suited = flaws::suited_ttl(site)?;
+    let mut suitable = flaws::suitable_ttl(site)?;
     if new.ttl.is_some() || old.is_some_and(|old| old.needs_restart(new).is_none()) {
         return Ok(definition);
     }
     let mut given = None;
     if let Some(device) = &new.watchdog {
         // The machines need the same TTL, although their devices may differ.
-        let own = old.filter(|old| old.watchdog.is_some()).and_then(|old| old.ttl);
-        given = own.or_else(|| ttl_elsewhere(site, new));
-        suited = suited.max(Driver::of(device).suited_ttl().unwrap_or_default());
+        let old_ttl = old.filter(|old| old.watchdog.is_some()).and_then(|old| old.ttl);
+        given = old_ttl.or_else(|| ttl_elsewhere(site, new));
+        suitable = suitable.max(Driver::of(device).suitable_ttl().unwrap_or_default());
     }
-    let ttl = given.unwrap_or(suited.max(new.ttl()));
+    let ttl = given.unwrap_or(suitable.max(new.ttl()));
     if ttl != new.ttl() {
         definition.ttl = Some(ttl);
     }

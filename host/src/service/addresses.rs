@@ -23,7 +23,7 @@ use crate::hold::guard::Fuse;
 /// The virtual addresses that this machine has.
 pub struct Addresses {
     active: Vec<Active>,
-    /// Those of all services on this machine.
+    /// The virtual addresses of all services on this machine.
     movable: Vec<IpAddr>,
     /// Kept open, because closing a packet socket blocks for milliseconds.
     packets: Option<OwnedFd>,
@@ -34,7 +34,7 @@ struct Active {
     interface: Interface,
     /// When the kernel removes it.
     expires: Duration,
-    /// How often it was announced since neighbours may have lost track of it, and when it is next.
+    /// The announcements sent since neighbours may have lost track of it, and when the next is due.
     announcements: (usize, Duration),
 }
 
@@ -53,7 +53,7 @@ impl Addresses {
     ) -> io::Result<()> {
         let all = interfaces::all()?;
         let interface = interfaces::choose(&all, address, interface).map_err(Error::other)?.clone();
-        let (expires, announcements) = (Duration::ZERO, AT_ONCE);
+        let (expires, announcements) = (Duration::ZERO, ANNOUNCE_NOW);
         self.active.push(Active { address, interface, expires, announcements });
         self.extend(deadlines)
     }
@@ -72,14 +72,15 @@ impl Addresses {
             let (now, address) = (now(), active.address);
             let Some(grant) = deadlines.and_then(|it| it.lifetime(now)) else { break };
             let lifetime = Duration::from_secs(grant.seconds.into());
-            if now + lifetime < active.expires + (lifetime / 4).min(MAX_PAUSE) {
+            if now + lifetime < active.expires + (lifetime / 4).min(MAX_EXTENSION_STEP) {
                 continue;
             }
-            let named = |error| Error::other(format!("{address} cannot be added: {error}"));
-            protect_others(address.ip(), &active.interface.name).map_err(named)?;
+            let with_context = |error| Error::other(format!("{address} cannot be added: {error}"));
+            protect_secondaries(address.ip(), &active.interface.name).map_err(with_context)?;
             let mut all = interfaces::all()?.into_iter();
             let current = all.find(|it| it.name == active.interface.name);
-            let must_yield = current.as_ref().is_some_and(|it| it.precedes(address, &self.movable));
+            let must_readd =
+                current.as_ref().is_some_and(|it| it.is_primary(address, &self.movable));
             if let Some(current) = current {
                 let is_gone = current.prefix_of(address.ip()).is_none();
                 if is_gone && now < active.expires {
@@ -87,24 +88,24 @@ impl Addresses {
                 }
                 let link = |it: &Interface| (it.ethernet, it.has_carrier);
                 if is_gone || link(&current) != link(&active.interface) {
-                    active.announcements = AT_ONCE;
+                    active.announcements = ANNOUNCE_NOW;
                 }
                 active.interface = current;
             }
-            let index =
-                if_nametoindex(active.interface.name.as_str()).map_err(|it| named(it.into()))?;
+            let index = if_nametoindex(active.interface.name.as_str())
+                .map_err(|it| with_context(it.into()))?;
             Fuse::before(grant.before, || {
-                if must_yield {
+                if must_readd {
                     delete(address.ip(), address.prefix(), &active.interface.name)?;
                 }
                 netlink::set(address.ip(), address.prefix(), index, grant.seconds)
-                    .map_err(named)?;
+                    .map_err(with_context)?;
                 active.expires = now + lifetime;
                 let (count, due) = active.announcements;
                 if due <= now {
                     let pause = ANNOUNCE_PAUSES[count.min(ANNOUNCE_PAUSES.len() - 1)];
                     active.announcements = (count + 1, now + Duration::from_secs(pause));
-                    announce(&mut self.packets, active).map_err(named)?;
+                    announce(&mut self.packets, active).map_err(with_context)?;
                 }
                 Ok(())
             })?;
@@ -123,8 +124,8 @@ pub fn clear(address: Address) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes sure that the end of this address takes no other with it, whatever ends it.
-fn protect_others(ip: IpAddr, interface: &str) -> io::Result<()> {
+/// Keeps the kernel from deleting other addresses with this one, however it is removed.
+fn protect_secondaries(ip: IpAddr, interface: &str) -> io::Result<()> {
     let setting = format!("/proc/sys/net/ipv4/conf/{interface}/promote_secondaries");
     // Each change wakes the network managers.
     if ip.is_ipv6() || fs::read(setting).is_ok_and(|value| value == b"1\n") {
@@ -141,7 +142,7 @@ fn delete(ip: IpAddr, prefix: u8, interface: &str) -> io::Result<()> {
         )
     };
     let delete = || netlink::delete(ip, prefix, if_nametoindex(interface)?);
-    match protect_others(ip, interface).and_then(|()| delete()) {
+    match protect_secondaries(ip, interface).and_then(|()| delete()) {
         Err(error) if !is_gone(&error) => {
             Err(Error::other(format!("{ip} cannot be removed: {error}")))
         }
@@ -164,7 +165,7 @@ fn announce(packets: &mut Option<OwnedFd>, active: &Active) -> io::Result<()> {
         false => active.address.announcement(mac),
     };
     if let Err(error) = sendto(packets.as_raw_fd(), &frame, &link, MsgFlags::empty()) {
-        // It is repeated, and neighbours ask again by themselves.
+        // It will be repeated, and neighbours also retry on their own.
         log::warn!("{} was not announced: {error}", active.address);
     }
     Ok(())
@@ -172,6 +173,6 @@ fn announce(packets: &mut Option<OwnedFd>, active: &Active) -> io::Result<()> {
 
 /// Seconds after each announcement. A switch may drop the first frames, or forget them later.
 const ANNOUNCE_PAUSES: [u64; 5] = [0, 0, 1, 4, 30];
-const AT_ONCE: (usize, Duration) = (0, Duration::ZERO);
+const ANNOUNCE_NOW: (usize, Duration) = (0, Duration::ZERO);
 /// A lifetime is extended once that gains a quarter of it, or this much.
-const MAX_PAUSE: Duration = Duration::from_secs(1);
+const MAX_EXTENSION_STEP: Duration = Duration::from_secs(1);

@@ -15,9 +15,9 @@ pub fn run(service: &str, check: &Check) -> Result<(), String> {
     let Some(endpoint) = probe.endpoint() else {
         return shell::run(&probe.to_string(), &[("CORACLE_SERVICE", service.into())], timeout);
     };
-    let end = Instant::now() + timeout;
-    let checked = connect(&endpoint, end).and_then(|stream| match probe {
-        Probe::Http { authority, path } => get(stream, authority, path, end),
+    let deadline = Instant::now() + timeout;
+    let checked = connect(&endpoint, deadline).and_then(|stream| match probe {
+        Probe::Http { authority, path } => get(stream, authority, path, deadline),
         Probe::Tcp(_) | Probe::Command(_) => Ok(()),
     });
     // The path may hold a secret, and this text is published.
@@ -29,10 +29,10 @@ pub fn run(service: &str, check: &Check) -> Result<(), String> {
     })
 }
 
-fn connect(endpoint: &str, end: Instant) -> io::Result<TcpStream> {
+fn connect(endpoint: &str, deadline: Instant) -> io::Result<TcpStream> {
     let mut last = Error::other("the name has no address");
     for address in endpoint.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, left(end)?) {
+        match TcpStream::connect_timeout(&address, time_left(deadline)?) {
             Ok(stream) => return Ok(stream),
             Err(error) => last = error,
         }
@@ -40,15 +40,15 @@ fn connect(endpoint: &str, end: Instant) -> io::Result<TcpStream> {
     Err(last)
 }
 
-fn get(mut stream: TcpStream, authority: &str, path: &str, end: Instant) -> io::Result<()> {
-    stream.set_write_timeout(Some(left(end)?))?;
+fn get(mut stream: TcpStream, authority: &str, path: &str, deadline: Instant) -> io::Result<()> {
+    stream.set_write_timeout(Some(time_left(deadline)?))?;
     let headers = "User-Agent: coracle\r\nConnection: close";
     stream.write_all(
         format!("GET {path} HTTP/1.1\r\nHost: {authority}\r\n{headers}\r\n\r\n").as_bytes(),
     )?;
     let (mut answer, mut buffer) = (Vec::new(), [0; 4096]);
     while answer.len() < STATUS_END {
-        stream.set_read_timeout(Some(left(end)?))?;
+        stream.set_read_timeout(Some(time_left(deadline)?))?;
         match stream.read(&mut buffer)? {
             0 => break,
             length => answer.extend(&buffer[..length]),
@@ -63,9 +63,9 @@ fn get(mut stream: TcpStream, authority: &str, path: &str, end: Instant) -> io::
     }
 }
 
-fn left(end: Instant) -> io::Result<Duration> {
-    let left = end.saturating_duration_since(Instant::now());
-    if left.is_zero() { Err(ErrorKind::TimedOut.into()) } else { Ok(left) }
+fn time_left(deadline: Instant) -> io::Result<Duration> {
+    let time_left = deadline.saturating_duration_since(Instant::now());
+    if time_left.is_zero() { Err(ErrorKind::TimedOut.into()) } else { Ok(time_left) }
 }
 
 const STATUS_END: usize = "HTTP/1.1 200".len();

@@ -1,4 +1,4 @@
-//! Notices the processes of a service that ask an engine for a container, as in a script.
+//! Detects processes of a service that start containers through an engine, as scripts do.
 
 mod connections;
 
@@ -56,14 +56,14 @@ impl Clients {
         }
     }
 
-    /// Calls `look` for a while after a part has started, at first often, until it returns false.
-    pub fn observe(&self, part: Part<'_>, mut look: impl FnMut() -> bool) {
+    /// Calls `poll` for a while after a part has started, at first often, until it returns false.
+    pub fn observe(&self, part: Part<'_>, mut poll: impl FnMut() -> bool) {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).remove(part.name());
         self.connected.lock().unwrap_or_else(PoisonError::into_inner).remove(part.name());
-        let begun = Instant::now();
-        thread::sleep(FIRST_LOOK);
-        while begun.elapsed() < OBSERVED && look() {
-            thread::sleep((begun.elapsed() / 20).max(FIRST_LOOK));
+        let started_at = Instant::now();
+        thread::sleep(FIRST_POLL);
+        while started_at.elapsed() < OBSERVATION_TIME && poll() {
+            thread::sleep((started_at.elapsed() / 20).max(FIRST_POLL));
         }
     }
 
@@ -148,5 +148,5 @@ impl<'a> Part<'a> {
         }
     }
 }
-const FIRST_LOOK: Duration = Duration::from_millis(100);
-const OBSERVED: Duration = Duration::from_secs(30);
+const FIRST_POLL: Duration = Duration::from_millis(100);
+const OBSERVATION_TIME: Duration = Duration::from_secs(30);

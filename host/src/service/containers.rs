@@ -33,7 +33,7 @@ pub struct Containers {
     engine: Engine,
     /// The containers that each part has named, and the ids of those, since its last confirmed stop.
     /// They stay its own if they are renamed, or if the unit is edited.
-    known: Mutex<BTreeMap<String, Known>>,
+    known: Mutex<BTreeMap<String, Tracked>>,
     /// The restart policy that each container had, by its id. Docker forgets it once it is off.
     policies: Mutex<Notes>,
     projects: Projects,
@@ -46,7 +46,7 @@ pub struct Containers {
 }
 
 #[derive(Clone, Default)]
-struct Known {
+struct Tracked {
     selectors: BTreeSet<Selector>,
     ids: BTreeSet<String>,
     /// When the part began to start.
@@ -60,8 +60,8 @@ struct Known {
 }
 
 impl Containers {
-    /// Its files are `notes` with an extension, and must outlast a boot. `volumes` are the service's
-    /// mount points.
+    /// Keeps its files at `notes` with added extensions; they must survive a reboot. `volumes` are
+    /// the service's mount points.
     pub fn new(engine: Engine, notes: &Path, volumes: Vec<PathBuf>) -> Self {
         Self {
             engine,
@@ -136,7 +136,7 @@ impl Containers {
             }
             left => left?,
         };
-        self.take_policies(part);
+        self.disable_policies(part);
         // The list does not show a restart in progress, such as that of an agent that has died.
         let may_run = |container: &&Container| {
             container.is_active()
@@ -158,12 +158,12 @@ impl Containers {
         lock(&self.known).remove(part);
     }
 
-    /// Says whether this machine is a standby outside maintenance. It does not block.
+    /// Records whether this machine is a standby outside maintenance. It does not block.
     pub fn set_standby(&self, is_standby: bool) {
         self.is_standby.store(is_standby, Ordering::SeqCst);
     }
 
-    /// Waits until no sweep stops a container, as a start must.
+    /// Waits until no sweep is stopping a container. A start must call this first.
     pub fn await_sweep(&self) {
         drop(lock(&self.sweeping));
     }
@@ -179,7 +179,7 @@ impl Containers {
             let mut outcome = Ok(());
             if is_standby {
                 // Docker starts a container with the policy `always` at its own start, even a stopped one.
-                outcome = self.take_policy(&container.id);
+                outcome = self.disable_policy(&container.id);
             }
             if container.is_active() {
                 let stopped = is_standby.then(|| self.engine.stop(&container.id));

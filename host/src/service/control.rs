@@ -18,8 +18,8 @@ use crate::system::threads::spawn;
 /// A question to an agent, or an order.
 #[derive(Clone, Copy, Deserialize, Serialize)]
 pub enum Request {
-    /// The [`Definition`] that it runs, without the ready check and the start timeout. The commands
-    /// of 0.1.3 refuse an answer with those.
+    /// The [`Definition`] that it runs, without the ready check and the start timeout, which older
+    /// clients of this socket reject.
     Definition,
     /// Whether the service runs here, under a valid lock.
     IsActive,
@@ -29,7 +29,7 @@ pub enum Request {
     Reload,
 }
 
-/// What the agent says, or why it cannot.
+/// The agent's answer, or its error.
 pub type Answer = Result<Value, String>;
 
 /// The definition that the agent runs. `None` if no agent listens.

@@ -53,11 +53,11 @@ impl<'a> FirstStart<'a> {
 
     /// Waits a moment for the new agent.
     pub fn settle(&self, client: &mut Client) -> io::Result<View> {
-        let (name, begun) = (&self.site.service, Instant::now());
+        let (name, started_at) = (&self.site.service, Instant::now());
         loop {
             // A client that starts a container may exit before the service has passed its check.
             if !self.is_established
-                && let Err(why) = self.examiner.look_at_first_start()
+                && let Err(why) = self.examiner.observe_first_start()
             {
                 log::info!("{name}: its processes cannot be examined yet: {why}");
             }
@@ -69,11 +69,11 @@ impl<'a> FirstStart<'a> {
                     && !matches!(own.state, State::Offline | State::Starting | State::Stopping)
                     && (own.state != State::Standby || summary.state == "running")
             });
-            let is_well = is_settled && summary.health != Health::Pending;
-            if is_well || self.has_given_up(&view) || begun.elapsed() > SETTLE_LIMIT {
+            let is_done = is_settled && summary.health != Health::Pending;
+            if is_done || self.has_given_up(&view) || started_at.elapsed() > SETTLE_LIMIT {
                 return Ok(view);
             }
-            thread::sleep(POLL);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -85,14 +85,14 @@ impl<'a> FirstStart<'a> {
         let is_watched =
             has_processes && is_here && (!self.is_established || self.earlier_token.is_some());
         let mut window = if is_watched { ESCAPE_WINDOW } else { Duration::ZERO };
-        let (begun, mut view) = (Instant::now(), settled.clone());
-        while begun.elapsed() < window && !self.has_given_up(&view) {
-            let sighting = self.examiner.look_at_first_start()?;
-            if let Some(why) = sighting.flaw.filter(|_| !self.is_established) {
+        let (started_at, mut view) = (Instant::now(), settled.clone());
+        while started_at.elapsed() < window && !self.has_given_up(&view) {
+            let observation = self.examiner.observe_first_start()?;
+            if let Some(why) = observation.flaw.filter(|_| !self.is_established) {
                 return Ok(Outcome::Unsafe(why));
             }
-            window = if sighting.is_pending { CONTAINER_WINDOW } else { window };
-            thread::sleep(POLL);
+            window = if observation.is_pending { CONTAINER_WINDOW } else { window };
+            thread::sleep(POLL_INTERVAL);
             view = View::read(client, &self.site.service).map_err(Error::other)?;
         }
         let has_failed =
@@ -118,9 +118,9 @@ impl<'a> FirstStart<'a> {
         let Some(selectors) = selectors.filter(|all| !all.is_empty()) else {
             return Ok(Vec::new());
         };
-        let (containers, begun) = (self.examiner.containers(), Instant::now());
-        while !containers.exist(&selectors)? && begun.elapsed() < CONTAINER_WINDOW {
-            thread::sleep(POLL);
+        let (containers, started_at) = (self.examiner.containers(), Instant::now());
+        while !containers.exist(&selectors)? && started_at.elapsed() < CONTAINER_WINDOW {
+            thread::sleep(POLL_INTERVAL);
         }
         containers.created_since(&selectors, self.since)
     }
@@ -145,4 +145,4 @@ const SETTLE_LIMIT: Duration = Duration::from_secs(10);
 const ESCAPE_WINDOW: Duration = Duration::from_secs(2);
 /// For a client of a container engine.
 const CONTAINER_WINDOW: Duration = Duration::from_secs(10);
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);

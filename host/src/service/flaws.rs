@@ -12,20 +12,20 @@ use super::shell;
 use super::site::Site;
 
 /// A TTL that lets the service outlast several elections: 10 s for `wan`, and 60 s for `quiet`.
-pub fn suited_ttl(site: &Site) -> io::Result<Duration> {
+pub fn suitable_ttl(site: &Site) -> io::Result<Duration> {
     Ok((longest_election(site)? * 20 / 3).min(LONGEST_HOLD))
 }
 
 /// Why an election could stop the service, if it could.
 pub fn of_ttl(site: &Site, definition: &Definition) -> io::Result<Option<String>> {
     let (ttl, election) = (definition.ttl(), longest_election(site)?);
-    let suited = suited_ttl(site)?;
+    let suitable = suitable_ttl(site)?;
     // Renewals may fail for about half of the TTL.
-    Ok((ttl < suited.min(3 * election)).then(|| {
-        let [ttl, election, suited] = [ttl, election, suited].map(duration::format);
+    Ok((ttl < suitable.min(3 * election)).then(|| {
+        let [ttl, election, suitable] = [ttl, election, suitable].map(duration::format);
         format!(
             "an election takes up to {election} here, so with a ttl of {ttl} the failure of another \
-             machine can stop the service: use --ttl {suited}"
+             machine can stop the service: use --ttl {suitable}"
         )
     }))
 }

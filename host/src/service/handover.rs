@@ -1,4 +1,4 @@
-//! What a command that hands a service over knows about a stop that cannot succeed.
+//! Checks and notices for commands that hand over a service whose stop may be blocked.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -13,21 +13,26 @@ use crate::text::print::complain;
 
 /// Tells the user about stuck services, once for each problem and each announcement of a reset.
 #[derive(Default)]
-pub struct Obstacles {
-    told: BTreeMap<String, (Option<String>, Option<u64>)>,
+pub struct StuckNotices {
+    reported: BTreeMap<String, (Option<String>, Option<u64>)>,
 }
 
-impl Obstacles {
-    pub fn tell(&mut self, client: &mut Client, name: &str, view: &View) -> Result<(), StoreError> {
+impl StuckNotices {
+    pub fn report_stuck(
+        &mut self,
+        client: &mut Client,
+        name: &str,
+        view: &View,
+    ) -> Result<(), StoreError> {
         let report = view.holder().and_then(|holder| view.reports.get(holder));
         let Some(report) = report.filter(|report| report.state == State::Stuck) else {
             return Ok(());
         };
-        let news = (report.problem.clone(), report.reset_at);
-        if self.told.get(name) != Some(&news) {
+        let current = (report.problem.clone(), report.reset_at);
+        if self.reported.get(name) != Some(&current) {
             let all = ServiceStatus::read_all(client, date())?;
             all.iter().filter(|status| status.summary.service == name).for_each(complain);
-            self.told.insert(name.to_owned(), news);
+            self.reported.insert(name.to_owned(), current);
         }
         Ok(())
     }

@@ -44,14 +44,14 @@ pub fn stop_agent(systemd: &Systemd, site: &Site) -> io::Result<()> {
     if systemd.directory().join(&agent).exists() {
         let ((_waiting, ended), name) = (channel::<()>(), site.service.clone());
         spawn("progress", move || {
-            if ended.recv_timeout(QUIET) == Err(RecvTimeoutError::Timeout) {
+            if ended.recv_timeout(NOTICE_DELAY) == Err(RecvTimeoutError::Timeout) {
                 complain(format_args!(
                     "{name}: waiting for it to stop: see `coracle service list`"
                 ));
             }
         })?;
         systemd.control(&["stop", &agent])?;
-        // It had died, so another must confirm the stop.
+        // The agent had died, so a new one must confirm the stop.
         if site.unconfirmed()?.is_some() {
             systemd.control(&["start", &agent])?;
             systemd.control(&["stop", &agent])?;
@@ -88,5 +88,5 @@ fn installed(systemd: &Systemd, site: &Site) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// After this time, the user is told what is awaited.
-const QUIET: Duration = Duration::from_secs(5);
+/// After this time, the user is told what the command is waiting for.
+const NOTICE_DELAY: Duration = Duration::from_secs(5);

@@ -26,7 +26,7 @@ impl Interface {
     }
 
     /// Whether this IPv4 address is the primary one of a subnet in which the machine has its own.
-    pub fn precedes(&self, address: Address, movable: &[IpAddr]) -> bool {
+    pub fn is_primary(&self, address: Address, movable: &[IpAddr]) -> bool {
         let (ip, prefix) = (address.ip(), u32::from(address.prefix()));
         // The kernel lists a primary address before its secondary ones.
         let mut subnet = self.addresses.iter().filter(|(other, length)| {
@@ -42,9 +42,9 @@ impl Interface {
     fn subnet_of(&self, ip: IpAddr) -> Option<u32> {
         let others =
             self.addresses.iter().filter(|it| it.0 != ip && it.0.is_ipv4() == ip.is_ipv4());
-        let around =
+        let in_subnet =
             others.filter(|(own, prefix)| (bits(*own) ^ bits(ip)).leading_zeros() >= *prefix);
-        around.map(|(_, prefix)| *prefix).max()
+        in_subnet.map(|(_, prefix)| *prefix).max()
     }
 }
 
@@ -86,8 +86,8 @@ pub fn choose<'a>(
         let named = all.iter().find(|it| it.name == name);
         return named.ok_or_else(|| format!("there is no interface {name}"));
     }
-    let around = all.iter().filter_map(|it| Some(((it.subnet_of(ip)?, it.has_carrier), it)));
-    let best = around.rev().max_by_key(|(rank, _)| *rank).map(|(_, interface)| interface);
+    let in_subnet = all.iter().filter_map(|it| Some(((it.subnet_of(ip)?, it.has_carrier), it)));
+    let best = in_subnet.rev().max_by_key(|(rank, _)| *rank).map(|(_, interface)| interface);
     best.ok_or_else(|| format!("no interface is in the subnet of {ip}: name one with --interface"))
 }
 
@@ -97,11 +97,11 @@ pub fn misplaced(all: &[Interface], definition: &Definition) -> Option<String> {
         && definition.interface.as_ref().is_some_and(|names| !names.contains(' '));
     definition.addresses().find_map(|address| {
         let ip = address.ip();
-        let around = all.iter().filter(|it| it.subnet_of(ip).is_some());
-        let around: Vec<_> = around.map(|it| it.name.as_str()).collect();
+        let in_subnet = all.iter().filter(|it| it.subnet_of(ip).is_some());
+        let in_subnet: Vec<_> = in_subnet.map(|it| it.name.as_str()).collect();
         let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-        match (definition.interface_of(address), around.as_slice()) {
-            (Some(name), [other, ..]) if is_shared && !around.contains(&name) => Some(format!(
+        match (definition.interface_of(address), in_subnet.as_slice()) {
+            (Some(name), [other, ..]) if is_shared && !in_subnet.contains(&name) => Some(format!(
                 "{ip} would go to {name}, although {other} is in its subnet: give --interface once \
                  for each address"
             )),

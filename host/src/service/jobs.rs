@@ -48,8 +48,8 @@ mod tests {
 
     #[test]
     fn a_job_waits_for_those_before_it_whatever_the_wording() {
-        let older = LISTING.replace("waiting for", "blocking").replace("└─   ", "");
-        for listing in [LISTING, &older] {
+        let other_wording = LISTING.replace("waiting for", "blocking").replace("└─   ", "");
+        for listing in [LISTING, &other_wording] {
             let of = |unit| Vec::from_iter(awaited(listing, unit)).join(" ");
             assert_eq!(
                 of("srv-a\\x2db.mount"),

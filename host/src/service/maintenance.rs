@@ -10,7 +10,7 @@ use clap::{Args, ValueEnum};
 use coracle_service::{State, View, changes};
 use coracle_store::Client;
 
-use super::handover::{self, Obstacles};
+use super::handover::{self, StuckNotices};
 use super::wait::{Timeout, Wait};
 use super::{UNKNOWN, commit, connect, list, site};
 use crate::settings::config_file;
@@ -139,18 +139,18 @@ fn await_handover(client: &mut Client, machine: &str) -> Result<(), u8> {
         let is_stopping = view.reports.get(machine).is_some_and(|it| it.state == State::Stopping);
         is_stopping || !view.is_paused && view.targets().any(|other| other != machine)
     };
-    let mut obstacles = Obstacles::default();
+    let mut notices = StuckNotices::default();
     let waited = WAIT.until(machine, || {
         let mut views = View::read_all(client)?;
         views.retain(|_, view| view.holder() == Some(machine));
-        views.iter().try_for_each(|(name, view)| obstacles.tell(client, name, view))?;
+        views.iter().try_for_each(|(name, view)| notices.report_stuck(client, name, view))?;
         Ok(if views.values().any(is_leaving) {
             Continue("its services to stop".to_owned())
         } else {
             Break(views)
         })
     });
-    let staying = waited.map_err(|timeout| {
+    let remaining = waited.map_err(|timeout| {
         let why = match &timeout {
             Timeout::Pending(_) => "see `coracle service list`",
             Timeout::Unreadable(why) => why,
@@ -158,16 +158,16 @@ fn await_handover(client: &mut Client, machine: &str) -> Result<(), u8> {
         complain(format_args!("error: {machine} is in maintenance, but may have services: {why}"));
         UNKNOWN
     })?;
-    for name in staying.keys() {
+    for name in remaining.keys() {
         complain(format_args!("{name}: stays on {machine} until another machine can take it"));
     }
-    if staying.is_empty() {
+    if remaining.is_empty() {
         return Ok(());
     }
     complain(format_args!("{machine} is in maintenance, but still has services"));
-    Err(STAYS)
+    Err(SERVICES_REMAIN)
 }
 
 /// The same status as for an unmet condition in `coracle client`.
-const STAYS: u8 = 5;
+const SERVICES_REMAIN: u8 = 5;
 const WAIT: Wait = Wait::new(Duration::from_secs(1));

@@ -16,7 +16,7 @@ pub struct Table(Vec<Mount>);
 
 /// One place where a file system is mounted.
 pub struct Mount {
-    /// The number of the file system, which its bind mounts and subvolumes share.
+    /// The device number of the file system, which its bind mounts and subvolumes share.
     number: Vec<u8>,
     point: PathBuf,
     /// What is mounted, such as a device.
@@ -47,7 +47,7 @@ impl Table {
         self.0.iter().rfind(|mount| mount.point == directory)
     }
 
-    /// At how many places this mount's file system is listed.
+    /// How many mount points this mount's file system has.
     pub fn count(&self, mount: &Mount) -> usize {
         self.0.iter().filter(|other| other.number == mount.number).count()
     }
@@ -107,7 +107,8 @@ pub fn users(mount_point: &Path) -> io::Result<Vec<String>> {
     })
 }
 
-/// Where this machine has the device mounted, or else one process of each mount namespace that has.
+/// The device's mount points in this namespace, or else one process from each mount namespace that
+/// has it mounted.
 pub fn mounters(device: &Path) -> io::Result<Vec<String>> {
     let number = fs::metadata(device)?.rdev();
     let names = [format!("{}:{}", major(number), minor(number)), device.display().to_string()];
@@ -115,9 +116,9 @@ pub fn mounters(device: &Path) -> io::Result<Vec<String>> {
         // The process may have ended. Paths need not be UTF-8.
         let mounts = fs::read(process.join("mountinfo")).unwrap_or_default();
         let mounts = String::from_utf8_lossy(&mounts);
-        let has_it =
+        let has_device =
             |line: &&str| line.split(' ').any(|field| names.iter().any(|name| name == field));
-        let points = mounts.lines().filter(has_it).filter_map(|line| line.split(' ').nth(4));
+        let points = mounts.lines().filter(has_device).filter_map(|line| line.split(' ').nth(4));
         points.map(|point| format!("the mount {point}")).collect()
     };
     let own = mount_points(Path::new("/proc/self"));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use coracle_service::{Health, State, Summary, View, changes};
 use coracle_store::Client;
 
-use super::handover::{self, Obstacles};
+use super::handover::{self, StuckNotices};
 use super::wait::{Timeout, Wait};
 use super::{UNKNOWN, commit, connect, list};
 use crate::settings::servers::ServersArguments;
@@ -35,8 +35,8 @@ pub fn run(
     if let Err(status) = commit(&mut client, &changes::order(name, Some(to))) {
         return Ok(status);
     }
-    let earlier = view.reports.values().map(|report| report.token).max().unwrap_or(0);
-    let outcome = match wait(&mut client, name, to, earlier) {
+    let last_token = view.reports.values().map(|report| report.token).max().unwrap_or(0);
+    let outcome = match wait(&mut client, name, to, last_token) {
         Ok(outcome) => outcome,
         Err(timeout) => {
             complain(match timeout {
@@ -86,28 +86,28 @@ fn target<'a>(
     }
 }
 
-/// Waits until the target has run the service or given up. Its turn has a token above `earlier`.
+/// Waits until the target has run the service or given up. Its turn has a token above `last_token`.
 fn wait(
     client: &mut Client,
     name: &str,
     to: &str,
-    earlier: u64,
+    last_token: u64,
 ) -> Result<Result<(), String>, Timeout> {
-    let mut obstacles = Obstacles::default();
+    let mut notices = StuckNotices::default();
     Wait::new(Duration::from_secs(2)).until(name, || {
         let view = View::read(client, name)?;
-        let turn = view.reports.get(to).filter(|report| report.token > earlier);
+        let turn = view.reports.get(to).filter(|report| report.token > last_token);
         if let Some(why) = turn.and_then(|report| report.left.clone()) {
             return Ok(Break(Err(why)));
         }
-        let is_well = |health| matches!(health, Health::Healthy | Health::Unchecked);
-        if turn.is_some_and(|report| report.state == State::Running && is_well(report.health)) {
+        let is_healthy = |health| matches!(health, Health::Healthy | Health::Unchecked);
+        if turn.is_some_and(|report| report.state == State::Running && is_healthy(report.health)) {
             return Ok(Break(Ok(())));
         }
         if turn.is_none() && !view.ready().any(|it| it == to) {
             return Ok(Break(Err("it is no longer ready".to_owned())));
         }
-        obstacles.tell(client, name, &view)?;
+        notices.report_stuck(client, name, &view)?;
         Ok(Continue(format!("it to stop, and to start on {to}")))
     })
 }

@@ -100,12 +100,12 @@ struct ResourcesByKind {
 impl AddArguments {
     /// The service that the options describe. It has not been validated.
     pub fn definition(&self) -> Definition {
-        let check = self.check.clone().map(Check::new).map(|usual| Check {
-            interval: self.check_interval.unwrap_or(usual.interval),
-            timeout: self.check_timeout.unwrap_or(usual.timeout),
-            start_period: self.start_period.unwrap_or(usual.start_period),
-            failures: self.check_failures.unwrap_or(usual.failures),
-            probe: usual.probe,
+        let check = self.check.clone().map(Check::new).map(|default| Check {
+            interval: self.check_interval.unwrap_or(default.interval),
+            timeout: self.check_timeout.unwrap_or(default.timeout),
+            start_period: self.start_period.unwrap_or(default.start_period),
+            failures: self.check_failures.unwrap_or(default.failures),
+            probe: default.probe,
         });
         Definition {
             ready_check: self.ready_check.clone(),
@@ -129,12 +129,12 @@ impl FromArgMatches for Resources {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let ResourcesByKind { unit, address, command } =
             ResourcesByKind::from_arg_matches(matches)?;
-        let places = |id: &str| matches.indices_of(id).into_iter().flatten();
+        let positions = |id: &str| matches.indices_of(id).into_iter().flatten();
         let units = unit.into_iter().map(|unit| Resource::Unit(with_suffix(unit)));
-        let mut all: Vec<_> = places("unit").zip(units).collect();
-        all.extend(places("address").zip(address.into_iter().map(Resource::Address)));
-        all.extend(places("command").zip([Resource::Command(command)]));
-        all.sort_by_key(|(place, _)| *place);
+        let mut all: Vec<_> = positions("unit").zip(units).collect();
+        all.extend(positions("address").zip(address.into_iter().map(Resource::Address)));
+        all.extend(positions("command").zip([Resource::Command(command)]));
+        all.sort_by_key(|(position, _)| *position);
         Ok(Self(all.into_iter().map(|(_, resource)| resource).collect()))
     }
 

@@ -37,8 +37,8 @@ impl Properties {
     /// A restart by hand or by a package's script is no failure, unless its stop takes long.
     pub fn fault(&self, now: Duration) -> Option<String> {
         let has_job = !self.get("Job").is_empty();
-        let left = self.get("ActiveExitTimestampMonotonic").parse().map(Duration::from_micros);
-        let is_late = left.is_ok_and(|left| left + RESTART_LIMIT < now);
+        let exited_at = self.get("ActiveExitTimestampMonotonic").parse().map(Duration::from_micros);
+        let is_late = exited_at.is_ok_and(|exited_at| exited_at + RESTART_LIMIT < now);
         let is_ending = self.is_ending();
         let has_ended = if has_job { is_ending && is_late } else { is_ending || self.is_down() };
         has_ended.then(|| match self.get("Result") {
@@ -61,7 +61,7 @@ impl Properties {
         self.get(name).split([' ', ';']).map(|word| word.trim_start_matches("argv[]="))
     }
 
-    /// The commands of its own in a property such as `ExecStart`, without their quotes.
+    /// The unit's own commands in a property such as `ExecStart`, without their quotes.
     pub fn commands(&self, name: &str) -> impl Iterator<Item = &str> {
         let all = self.get(name).split(" ; argv[]=").skip(1);
         let all = all.filter_map(|rest| rest.split(" ; ignore_errors=").next());

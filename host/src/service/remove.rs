@@ -13,7 +13,7 @@ use crate::system::systemd::Systemd;
 use crate::text::print::{complain, give_done};
 
 /// Stops the agent, and deletes what `add` has written.
-pub fn here(name: &str) -> io::Result<ExitCode> {
+pub fn from_this_machine(name: &str) -> io::Result<ExitCode> {
     let site = Site::new(name)?;
     let (path, old) = (site.path(), site.load_to_replace()?);
     if !path.exists() {
@@ -43,7 +43,7 @@ pub fn here(name: &str) -> io::Result<ExitCode> {
 }
 
 /// Deletes the report of a machine that cannot do so itself.
-pub fn gone(name: &str, machine: &str) -> io::Result<ExitCode> {
+pub fn from_lost_machine(name: &str, machine: &str) -> io::Result<ExitCode> {
     let mut client = connect(&ServersArguments::default())?;
     let view = list::find(&mut client, name)?;
     if !view.reports.contains_key(machine) {

@@ -57,7 +57,7 @@ pub fn run(name: &str, servers: &ServersArguments) -> io::Result<ExitCode> {
     if signals::is_shutdown_requested() {
         return Ok(ExitCode::SUCCESS);
     }
-    // The old definition's threads end with this image.
+    // Replace the process image, which ends the old definition's threads.
     let mut words = env::args_os();
     Err(Command::new("/proc/self/exe").arg0(words.next().unwrap_or_default()).args(words).exec())
 }
@@ -83,7 +83,7 @@ fn run_agent(
     let examiner = Examiner::new(site, &definition)?;
     let (sender, inputs) = channel();
     let inbox = Inbox(sender);
-    heed_signals(systemd, inbox.clone())?;
+    handle_signals(systemd, inbox.clone())?;
     serve(site, shared.clone(), inbox.clone())?;
     logging::limit_waits();
     let watchdog =
@@ -112,7 +112,7 @@ fn run_agent(
         cluster: cluster.clone(),
         survey: None,
         strays: Strays::default(),
-        view_due: Instant::now() + FIRST_VIEW,
+        view_due: Instant::now() + FIRST_VIEW_LIMIT,
         may_feed: false,
     };
     if runner.queue.is_first {
@@ -150,21 +150,21 @@ fn serve(site: &Site, definition: SharedDefinition, inbox: Inbox) -> io::Result<
 }
 
 /// Ends the agent at a signal. A stop may take any time, except while the machine shuts down.
-fn heed_signals(systemd: Option<Systemd>, inbox: Inbox) -> io::Result<()> {
-    let ((signal, signalled), told) = (channel(), inbox.clone());
+fn handle_signals(systemd: Option<Systemd>, inbox: Inbox) -> io::Result<()> {
+    let ((signal, signalled), timeout_inbox) = (channel(), inbox.clone());
     let limit = move || {
         let Some(systemd) = systemd.filter(|_| signalled.recv().is_ok()) else { return };
         thread::sleep(SHUTDOWN_LIMIT);
         while !systemd.is_stopping().inspect_err(|why| log::warn!("{why}")).unwrap_or(false) {
             thread::sleep(SHUTDOWN_LIMIT / 10);
         }
-        told.send(Input::OutOfTime);
+        timeout_inbox.send(Input::OutOfTime);
     };
     spawn("shutdown", limit)?;
     let terminate = move || {
         inbox.send(Input::Event(Event::Terminate));
         // Without systemd nobody listens.
-        let _told = signal.send(());
+        let _sent = signal.send(());
     };
     signals::install(terminate, || {})
 }
@@ -193,7 +193,7 @@ struct Runner {
     /// The thread that asks whether the cluster could do without this machine.
     survey: Option<JoinHandle<()>>,
     strays: Strays,
-    /// Until then, a view may yet say that this machine is in maintenance.
+    /// Until then, wait for a first view, which may show that this machine is in maintenance.
     view_due: Instant,
 }
 
@@ -205,7 +205,7 @@ enum Input {
     /// The containers that a sweep has found, each with whether it was stopped.
     Swept(io::Result<Vec<(String, bool)>>),
     View(View),
-    /// The place that the request with this number has got.
+    /// The queue place that was granted to the request with this number.
     Place(u64, Arc<Place>),
     Finding(Finding),
     /// All current flaws of the definition, and the service that its ready check names.
@@ -223,7 +223,7 @@ enum Input {
     Reload(Box<Definition>, Sender<Answer>),
     /// The machine shuts down, and the service has not stopped in time.
     OutOfTime,
-    /// The place has news.
+    /// The queue place has changed.
     Wake,
 }
 
@@ -241,7 +241,7 @@ impl SharedDefinition {
     }
 }
 
-/// The other threads' way to the event loop.
+/// The sender through which other threads reach the event loop.
 #[derive(Clone)]
 struct Inbox(Sender<Input>);
 
@@ -255,8 +255,8 @@ impl Inbox {
 impl Runner {
     /// Acts, and then waits for an input. Returns whether to continue.
     fn turn(&mut self) -> io::Result<bool> {
-        if let Some(stand) = self.queue.poll() {
-            self.agent.handle(Event::Lock(stand), now());
+        if let Some(status) = self.queue.poll() {
+            self.agent.handle(Event::Lock(status), now());
         }
         let is_running = self.agent.report().state == State::Running;
         for outcome in self.resources.poll(self.agent.deadlines(), is_running)? {
@@ -275,16 +275,16 @@ impl Runner {
             }
         }
         self.resources.revive(self.agent.revives_until())?;
-        self.look_around()?;
+        self.start_surveys()?;
         let first = self.inputs.recv_timeout(self.resources.tick()).ok();
         for input in first.into_iter().chain(self.inputs.try_iter()).collect::<Vec<_>>() {
-            self.take(input)?;
+            self.on_input(input)?;
         }
         Ok(true)
     }
 
     /// Starts the searches that the state calls for, and publishes their warnings.
-    fn look_around(&mut self) -> io::Result<()> {
+    fn start_surveys(&mut self) -> io::Result<()> {
         let state = self.agent.report().state;
         let is_surveying = self.survey.as_ref().is_some_and(|thread| !thread.is_finished());
         if state == State::Stuck && self.watchdog.is_some() && !is_surveying {
@@ -319,7 +319,7 @@ impl Runner {
         self.flaws.iter().chain(of_watchdog).chain(&self.hook_failure)
     }
 
-    fn take(&mut self, input: Input) -> io::Result<()> {
+    fn on_input(&mut self, input: Input) -> io::Result<()> {
         match input {
             Input::Event(event) => self.agent.handle(event, now()),
             Input::View(view) => {
@@ -331,9 +331,9 @@ impl Runner {
             Input::Outcome(generation, outcome) if self.resources.is_current(generation) => {
                 self.agent.handle(outcome, now());
             }
-            Input::Swept(swept) => self.strays.take(swept),
+            Input::Swept(swept) => self.strays.on_sweep(swept),
             Input::Place(request, place) => self.queue.adopt(request, place)?,
-            Input::Finding(finding) => self.readiness.take(finding),
+            Input::Finding(finding) => self.readiness.on_finding(finding),
             Input::Flaws { flaws, follows } => {
                 self.flaws = flaws;
                 self.update_details(|details| details.follows = follows);
@@ -439,8 +439,8 @@ impl Runner {
         let closed = self.watchdog.filter(|_| is_stopped).map_or(Ok(()), Watchdog::close);
         let mut threads = self.queue.finish();
         threads.extend([self.publisher.finish(), self.announcer.finish()]);
-        let begun = Instant::now();
-        while !threads.iter().all(JoinHandle::is_finished) && begun.elapsed() < FAREWELL {
+        let started_at = Instant::now();
+        while !threads.iter().all(JoinHandle::is_finished) && started_at.elapsed() < EXIT_GRACE {
             thread::sleep(Duration::from_millis(5));
         }
         closed?;
@@ -455,9 +455,9 @@ fn say(service: &str, what: impl std::fmt::Display) {
 }
 
 /// How long a new agent waits for the cluster before it stops containers that run without the lock.
-const FIRST_VIEW: Duration = Duration::from_secs(3);
+const FIRST_VIEW_LIMIT: Duration = Duration::from_secs(3);
 /// How long an exit waits for the release, the last report and the hook.
-const FAREWELL: Duration = Duration::from_secs(5);
+const EXIT_GRACE: Duration = Duration::from_secs(5);
 /// Longer than systemd's default timeout for the stop of a unit.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(120);
 const OUT_OF_TIME: &str = "the service has not stopped within two minutes, and the machine shuts down: \

@@ -27,12 +27,12 @@ pub fn finish(command: &mut Command, timeout: Duration) -> Result<(), String> {
     let child = command.stdin(Stdio::null()).process_group(0).spawn();
     drop(spawning);
     let named = |error| format!("{}: {error}", command.get_program().display());
-    let (mut child, begun) = (child.map_err(named)?, Instant::now());
-    while begun.elapsed() < timeout {
+    let (mut child, started_at) = (child.map_err(named)?, Instant::now());
+    while started_at.elapsed() < timeout {
         match child.try_wait().map_err(|error| error.to_string())?.map(code) {
             Some(0) => return Ok(()),
             Some(status) => return Err(format!("status {status}")),
-            None => thread::sleep(POLL),
+            None => thread::sleep(POLL_INTERVAL),
         }
     }
     let killed = kill_process_group(Pid::from_child(&child), Signal::KILL);
@@ -49,4 +49,4 @@ pub fn lock_spawning() -> MutexGuard<'static, ()> {
 
 /// systemd's variables for the agent, which are not meant for its children.
 pub const MANAGER_VARIABLES: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"];
-const POLL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -260,7 +260,7 @@ fn check_trust(path: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    /// As 0.1.3 has written it. Never edit it.
+    /// A definition as it is stored on users' machines. Never edit it.
     const STORED: &str = r#"ready-check = 'true "x"'
 start-timeout = "1800s"
 ttl = "2.5s"

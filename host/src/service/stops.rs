@@ -20,7 +20,7 @@ use super::properties::Properties;
 use super::site::{self, Site, about};
 use super::unit_files::{self, CLEANED, STARTED, STOPPED};
 use super::units::Units;
-use super::unkillable::{PROPERTIES, leaves_more_than_containers, why_lasting};
+use super::unkillable::{PROPERTIES, leaves_more_than_containers, why_unkillable};
 use crate::system::files;
 use crate::system::systemd::Systemd;
 
@@ -86,7 +86,7 @@ impl Stops {
     /// Confirms that the command has left no container.
     pub fn confirm_command(&self, definition: &Definition) -> io::Result<()> {
         let part = Part::Command;
-        self.containers.take_policies(part.name());
+        self.containers.disable_policies(part.name());
         if self.read(part)?.is_some() {
             let naming = self.containers.of_command(definition, Ask::IfUnknown);
             self.containers.name(part.name(), &naming.selectors);
@@ -118,7 +118,7 @@ impl Stops {
         name(Ask::Never);
         units.stop(unit)?;
         let Some(mut record) = self.read(part)? else { return Ok(()) };
-        let needs_stop = record.is_lasting(&properties) && properties.has_stop();
+        let needs_stop = record.may_survive_kill(&properties) && properties.has_stop();
         if needs_stop && !record.has_stopped() {
             // The drop-in that repeats the stop hides the start commands.
             // The start may have been cut short before Compose has named the project.
@@ -222,7 +222,7 @@ impl Stops {
         Err(Error::other(format!("{problem}{by}{}", users.join(", "))))
     }
 
-    /// Takes back the drop-in of [`stop_again`](Self::stop_again).
+    /// Removes the drop-in of [`stop_again`](Self::stop_again).
     pub fn restore_drop_in(&self, unit: &str) -> io::Result<()> {
         let part = Part::Unit(unit);
         let Some(record) = self.read(part)?.filter(|record| record.has(REPLACED)) else {
@@ -300,9 +300,9 @@ impl Record {
     }
 
     /// Whether the unit may have left something that a kill does not end.
-    fn is_lasting(&self, unit: &Properties) -> bool {
+    fn may_survive_kill(&self, unit: &Properties) -> bool {
         let may_be_empty = unit.get("RemainAfterExit") == "yes" && !self.has(DAEMON);
-        may_be_empty || self.has(CLIENT) || why_lasting(unit).is_some()
+        may_be_empty || self.has(CLIENT) || why_unkillable(unit).is_some()
     }
 
     /// Whether all stop commands have succeeded since the last start.

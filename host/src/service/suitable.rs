@@ -19,7 +19,7 @@ use crate::text::print::complain;
 
 /// What the cluster knows about a service that is being added.
 #[derive(Default)]
-pub struct Known {
+pub struct ClusterFacts {
     /// Whether it runs with these resources already, so that a flaw is only a warning.
     pub is_established: bool,
     pub is_in_maintenance: bool,
@@ -28,7 +28,11 @@ pub struct Known {
 }
 
 /// Checks a service that is to replace `old` on this machine.
-pub fn check(site: &Site, definition: &Definition, old: Option<&Definition>) -> io::Result<Known> {
+pub fn check(
+    site: &Site,
+    definition: &Definition,
+    old: Option<&Definition>,
+) -> io::Result<ClusterFacts> {
     definition.validate().map_err(Error::other)?;
     if let Some(prefer) = &definition.prefer {
         site.config.machine(prefer).map_err(Error::other)?;
@@ -59,24 +63,24 @@ pub fn check(site: &Site, definition: &Definition, old: Option<&Definition>) -> 
         account.check_program(program.as_ref()).map_err(named)?;
     }
     flaws::of_checks(definition)?.map_or(Ok(()), |why| Err(Error::other(why)))?;
-    let mut known = check_cluster(site, definition)?;
+    let mut facts = check_cluster(site, definition)?;
     // An agent may have read a file that was edited, but cannot run it without its drop-ins.
     let runs_here = has_drop_ins && old.is_some_and(|old| old.needs_restart(definition).is_none());
-    known.is_established |= runs_here;
+    facts.is_established |= runs_here;
     // A cycle comes from this machine's own units, so another machine's success says nothing.
     if let Some(cycle) = misordered.take_if(|_| !runs_here) {
         return Err(Error::other(cycle));
     }
     let misplaced = interfaces::misplaced(&interfaces::all()?, definition);
-    let of_driver = watchdog_flaw(site, definition)?;
+    let driver_flaw = watchdog_flaw(site, definition)?;
     let declared = Examiner::new(site, definition)?.declared_flaw()?;
-    for flaw in [misordered, declared, misplaced, of_driver].into_iter().flatten() {
-        if !known.is_established {
+    for flaw in [misordered, declared, misplaced, driver_flaw].into_iter().flatten() {
+        if !facts.is_established {
             return Err(Error::other(flaw));
         }
         complain(format_args!("warning: {flaw}"));
     }
-    Ok(known)
+    Ok(facts)
 }
 
 fn watchdog_flaw(site: &Site, definition: &Definition) -> io::Result<Option<String>> {
@@ -94,7 +98,7 @@ fn watchdog_flaw(site: &Site, definition: &Definition) -> io::Result<Option<Stri
 }
 
 /// Each of two services would activate a shared resource on its own machine.
-fn check_cluster(site: &Site, definition: &Definition) -> io::Result<Known> {
+fn check_cluster(site: &Site, definition: &Definition) -> io::Result<ClusterFacts> {
     let read = connect(&ServersArguments::default())
         .and_then(|mut client| ServiceStatus::read_all(&mut client, date()).map_err(Error::other));
     let all = read.unwrap_or_else(|why| {
@@ -113,7 +117,7 @@ fn check_cluster(site: &Site, definition: &Definition) -> io::Result<Known> {
     }
     let same = all.iter().find(|status| status.summary.service == site.service);
     let could_run = |it: &Standing| it.digest == definition.digest() && it.state != State::Unready;
-    Ok(same.map_or_else(Known::default, |status| Known {
+    Ok(same.map_or_else(ClusterFacts::default, |status| ClusterFacts {
         is_established: status.summary.machines.iter().any(could_run),
         is_in_maintenance: status.summary.maintenance,
         last_token: status.last_token,
@@ -139,8 +143,8 @@ fn check_addresses(site: &Site, new: &Definition, old: Option<&Definition>) -> i
     let interfaces = interfaces::all()?;
     for address in new.addresses() {
         let ip = address.ip();
-        let has_it = |text: &str| text.parse::<SocketAddr>().is_ok_and(|it| it.ip() == ip);
-        if let Some(machine) = site.config.machines().into_iter().find(|it| has_it(&it.address)) {
+        let has_ip = |text: &str| text.parse::<SocketAddr>().is_ok_and(|it| it.ip() == ip);
+        if let Some(machine) = site.config.machines().into_iter().find(|it| has_ip(&it.address)) {
             let name = machine.name;
             return Err(Error::other(format!("{ip} is the address of {name}: choose a free one")));
         }

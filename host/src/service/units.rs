@@ -88,8 +88,8 @@ impl Units {
     /// `replaced` units comes from an old definition, and does not count.
     pub fn misordered(&self, replaced: &[&str]) -> io::Result<Option<String>> {
         let successors = self.fstab_successors()?;
-        for (place, unit) in self.names.iter().enumerate().rev().skip(1) {
-            let later = self.names[place + 1..].iter().map(String::as_str);
+        for (position, unit) in self.names.iter().enumerate().rev().skip(1) {
+            let later = self.names[position + 1..].iter().map(String::as_str);
             let later: Vec<_> = later.filter(|it| is_ordered(it)).collect();
             let targets = successors.iter().filter(|(mount, _)| later.contains(mount));
             let candidates = later.iter().copied().chain(targets.clone().map(|(_, it)| *it));
@@ -156,11 +156,11 @@ impl Units {
     /// Stops a unit, for as long as that takes.
     pub fn stop(&self, unit: &str) -> io::Result<()> {
         let (units, name) = (self.clone(), unit.to_owned());
-        let hurry = move |waited| {
+        let force_stop = move |waited| {
             let warn = |why: &Error| log::warn!("{}: {why}", units.service);
-            units.hurry(&name, waited).inspect_err(warn).unwrap_or(false)
+            units.force_stop(&name, waited).inspect_err(warn).unwrap_or(false)
         };
-        let stopped = watched(|| self.systemd.control(&["stop", "--", unit]), hurry);
+        let stopped = run_with_watcher(|| self.systemd.control(&["stop", "--", unit]), force_stop);
         let Err(error) = stopped else { return Ok(()) };
         // It may not exist.
         if self.properties_of(unit, "ActiveState")?.is_down() {
@@ -170,11 +170,11 @@ impl Units {
         Err(Error::other(format!("{unit} does not stop: see `journalctl -u {unit}`")))
     }
 
-    /// During a shutdown, lets a unit stop out of turn if it would wait for the agent, or has waited
-    /// for long. Returns whether it did.
-    fn hurry(&self, unit: &str, waited: Duration) -> io::Result<bool> {
+    /// During a shutdown, stops a unit out of order if its stop would wait for the agent, or has
+    /// waited too long. Returns whether it did.
+    fn force_stop(&self, unit: &str, waited: Duration) -> io::Result<bool> {
         let is_due = self.systemd.is_stopping()?
-            && (waited > SHUTDOWN_ORDER
+            && (waited > SHUTDOWN_ORDER_LIMIT
                 || jobs::waits_for(&self.systemd, unit, &agent_unit(&self.service))?);
         if is_due {
             let mode = "--job-mode=ignore-dependencies";
@@ -310,14 +310,14 @@ impl Units {
 
 /// Runs `work`, while another thread repeats `watch` until that returns true. A slow `watch` does not
 /// delay the result.
-fn watched<T>(
+fn run_with_watcher<T>(
     work: impl FnOnce() -> T,
     mut watch: impl FnMut(Duration) -> bool + Send + 'static,
 ) -> T {
-    let ((_running, ended), begun) = (channel::<()>(), Instant::now());
+    let ((_running, ended), started_at) = (channel::<()>(), Instant::now());
     let watcher = thread::Builder::new().name("watch".to_owned()).spawn(move || {
         while ended.recv_timeout(STOP_POLL) == Err(RecvTimeoutError::Timeout)
-            && !watch(begun.elapsed())
+            && !watch(started_at.elapsed())
         {}
     });
     if let Err(error) = watcher {
@@ -330,7 +330,7 @@ const CONFIRM_ATTEMPTS: u32 = 20;
 const CONFIRM_PAUSE: Duration = Duration::from_millis(25);
 const STOP_POLL: Duration = Duration::from_millis(250);
 /// How long a unit waits during a shutdown for those that should stop before it.
-const SHUTDOWN_ORDER: Duration = Duration::from_secs(10);
+const SHUTDOWN_ORDER_LIMIT: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
@@ -338,13 +338,14 @@ mod tests {
 
     #[test]
     fn a_slow_watcher_does_not_delay_the_result() {
-        let ((begin, begun), (release, released), (end, ended)) = (channel(), channel(), channel());
+        let ((begin, started_at), (release, released), (end, ended)) =
+            (channel(), channel(), channel());
         let watch = move |_| {
             begin.send(()).unwrap();
             end.send(released.recv_timeout(Duration::from_secs(20))).unwrap();
             true
         };
-        assert_eq!(watched(|| begun.recv(), watch), Ok(()));
+        assert_eq!(run_with_watcher(|| started_at.recv(), watch), Ok(()));
         release.send(()).unwrap();
         assert_eq!(ended.recv(), Ok(Ok(())));
     }

@@ -29,7 +29,7 @@ pub struct Examiner {
 
 /// What the running processes show.
 #[derive(Default)]
-pub struct Sighting {
+pub struct Observation {
     pub flaw: Option<String>,
     /// Whether a container may be about to start.
     pub is_pending: bool,
@@ -78,18 +78,18 @@ impl Examiner {
             if let Some(instance) = grouped_instance(unit, &shown) {
                 return Some(format!("{unit} only groups other units: use --unit {instance}"));
             }
-            let flaw = why_lasting(&shown).and_then(|why| self.flaw(Some((unit, &shown)), &why));
+            let flaw = why_unkillable(&shown).and_then(|why| self.flaw(Some((unit, &shown)), &why));
             flaw.or_else(|| self.naming(&shown).is_incomplete().then(|| unnamed(unit)))
         }))
     }
 
-    /// Looks where the processes are.
-    pub fn look(&self) -> io::Result<Sighting> {
-        let (mut sighting, has_watchdog) =
-            (Sighting::default(), self.definition.watchdog.is_some());
+    /// Inspects the running processes.
+    pub fn observe(&self) -> io::Result<Observation> {
+        let (mut observation, has_watchdog) =
+            (Observation::default(), self.definition.watchdog.is_some());
         let names: Vec<_> = self.definition.units().map(str::to_owned).collect();
         if !has_watchdog && let Some(Escaped { unit, group, .. }) = escaped(&names)?.first() {
-            sighting.flaw = Some(format!(
+            observation.flaw = Some(format!(
                 "{unit} moves a process out of its control group, to {group}. Use User= or setpriv \
                  instead of `su -`, give Podman --cgroups=split, or add --watchdog /dev/watchdog"
             ));
@@ -100,7 +100,8 @@ impl Examiner {
             let part = unit.map_or(Part::Command, |(unit, _)| Part::Unit(unit));
             let client =
                 self.clients.as_ref().map(|clients| clients.find(part)).transpose()?.flatten();
-            sighting.is_pending |= client.as_ref().is_some_and(|client| !client.starts_container);
+            observation.is_pending |=
+                client.as_ref().is_some_and(|client| !client.starts_container);
             let program =
                 client.filter(|client| client.starts_container).map(|client| client.program);
             let is_empty =
@@ -108,7 +109,7 @@ impl Examiner {
             let why = match &program {
                 Some(program) => why_delegating(program),
                 None => unit
-                    .filter(|(_, shown)| is_empty(shown) && why_lasting(shown).is_none())
+                    .filter(|(_, shown)| is_empty(shown) && why_unkillable(shown).is_none())
                     .map(|_| "it is active without a process".to_owned()),
             };
             let runs_docker = program.is_some_and(|program| program.starts_with("docker"));
@@ -132,17 +133,17 @@ impl Examiner {
                 is_unnamed.then(|| unnamed(name))
             };
             let flaw = why.and_then(|why| self.flaw(unit, &why));
-            sighting.flaw = sighting.flaw.or(flaw).or_else(lacks_names);
+            observation.flaw = observation.flaw.or(flaw).or_else(lacks_names);
         }
-        Ok(sighting)
+        Ok(observation)
     }
 
-    /// Like [`look`](Self::look), but also takes a new container for that of a part that is connected
+    /// Like [`observe`](Self::observe), but also takes a new container for that of a part that is connected
     /// to an engine. That is a guess, which may only refuse a new definition.
-    pub fn look_at_first_start(&self) -> io::Result<Sighting> {
-        let mut sighting = self.look()?;
-        let Some(clients) = self.clients.as_ref().filter(|_| sighting.flaw.is_none()) else {
-            return Ok(sighting);
+    pub fn observe_first_start(&self) -> io::Result<Observation> {
+        let mut observation = self.observe()?;
+        let Some(clients) = self.clients.as_ref().filter(|_| observation.flaw.is_none()) else {
+            return Ok(observation);
         };
         let services = self.services()?;
         let units = services.iter().map(|(unit, shown)| Some((*unit, shown)));
@@ -150,16 +151,17 @@ impl Examiner {
             let part = unit.map_or(Part::Command, |(unit, _)| Part::Unit(unit));
             let Some(connection) = clients.connection(part)? else { continue };
             if !connection.has_newer_container()? {
-                sighting.is_pending = true;
+                observation.is_pending = true;
                 continue;
             }
             let nameless = unit.filter(|(_, shown)| {
                 connection.engine == "docker.service" && self.naming(shown).selectors.is_empty()
             });
             let flaw = self.flaw(unit, &format!("{} runs a container for it", connection.engine));
-            sighting.flaw = sighting.flaw.or(flaw).or(nameless.map(|(name, _)| unnamed(name)));
+            observation.flaw =
+                observation.flaw.or(flaw).or(nameless.map(|(name, _)| unnamed(name)));
         }
-        Ok(sighting)
+        Ok(observation)
     }
 
     fn naming(&self, unit: &Properties) -> Naming {
@@ -192,7 +194,7 @@ impl Examiner {
 }
 
 /// Why a unit's own settings say that it outlasts a kill, if they do.
-pub fn why_lasting(unit: &Properties) -> Option<String> {
+pub fn why_unkillable(unit: &Properties) -> Option<String> {
     let mut programs = ["ExecStartPre", "ExecStart"].into_iter().flat_map(|it| unit.words(it));
     if let Some(why) = programs.find_map(why_delegating) {
         return Some(why);
@@ -236,7 +238,7 @@ fn why_delegating(path: &str) -> Option<String> {
     let program = tool(path)?;
     Some(format!("it runs {program}, whose work continues elsewhere"))
 }
-/// What the functions here read.
+/// The unit properties that this module reads.
 pub const PROPERTIES: &str = "Type,RemainAfterExit,Delegate,KillMode,SubState,ControlGroup,\
     ExecStartPre,ExecStart,ExecStop,ExecStopPost";
 

@@ -10,9 +10,9 @@ use crate::text::print::complain;
 
 /// The time limits of a wait.
 pub struct Wait {
-    /// After this time the user is told what is awaited.
-    quiet: Duration,
-    patience: Duration,
+    /// After this time the user is told what the command is waiting for.
+    notice_delay: Duration,
+    timeout: Duration,
 }
 
 /// Why a wait has ended without a result.
@@ -25,28 +25,28 @@ pub enum Timeout {
 }
 
 impl Wait {
-    pub const fn new(quiet: Duration) -> Self {
-        Self { quiet, patience: MOVE_LIMIT }
+    pub const fn new(notice_delay: Duration) -> Self {
+        Self { notice_delay, timeout: MOVE_LIMIT }
     }
 
-    /// Repeats `look` until it breaks. When it continues, it says what `subject` is waiting for.
+    /// Repeats `poll` until it breaks. When it continues, it says what `subject` is waiting for.
     pub fn until<T>(
         &self,
         subject: &str,
-        look: impl FnMut() -> Result<ControlFlow<T, String>, StoreError>,
+        poll: impl FnMut() -> Result<ControlFlow<T, String>, StoreError>,
     ) -> Result<T, Timeout> {
-        self.run(subject, look, complain)
+        self.run(subject, poll, complain)
     }
 
     fn run<T>(
         &self,
         subject: &str,
-        mut look: impl FnMut() -> Result<ControlFlow<T, String>, StoreError>,
-        mut tell: impl FnMut(String),
+        mut poll: impl FnMut() -> Result<ControlFlow<T, String>, StoreError>,
+        mut report: impl FnMut(String),
     ) -> Result<T, Timeout> {
-        let (begun, mut is_told, mut is_in_outage) = (Instant::now(), false, false);
+        let (started_at, mut is_reported, mut is_in_outage) = (Instant::now(), false, false);
         loop {
-            let state = match look() {
+            let state = match poll() {
                 Ok(ControlFlow::Break(result)) => return Ok(result),
                 Ok(ControlFlow::Continue(awaited)) => Timeout::Pending(awaited),
                 Err(StoreError::Failure(failure)) => Timeout::Unreadable(failure.why()),
@@ -54,25 +54,27 @@ impl Wait {
                 Err(error) => return Err(Timeout::Unreadable(error.to_string())),
             };
             match &state {
-                _ if begun.elapsed() > self.patience => return Err(state),
-                Timeout::Pending(awaited) if begun.elapsed() > self.quiet && !is_told => {
-                    is_told = true;
-                    tell(format!("{subject}: waiting for {awaited}"));
+                _ if started_at.elapsed() > self.timeout => return Err(state),
+                Timeout::Pending(awaited)
+                    if started_at.elapsed() > self.notice_delay && !is_reported =>
+                {
+                    is_reported = true;
+                    report(format!("{subject}: waiting for {awaited}"));
                 }
                 Timeout::Unreadable(why) if !is_in_outage => {
-                    tell(format!("{why}; still waiting"));
+                    report(format!("{why}; still waiting"));
                 }
                 Timeout::Pending(_) | Timeout::Unreadable(_) => {}
             }
             is_in_outage = matches!(state, Timeout::Unreadable(_));
-            thread::sleep((begun.elapsed() / 20).clamp(POLL_INTERVAL, MAX_INTERVAL));
+            thread::sleep((started_at.elapsed() / 20).clamp(POLL_INTERVAL, MAX_INTERVAL));
         }
     }
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_INTERVAL: Duration = Duration::from_millis(500);
-/// As long as an order to move lasts.
+/// The lifetime of an order to move.
 const MOVE_LIMIT: Duration = Duration::from_secs(120);
 
 #[cfg(test)]
@@ -86,11 +88,11 @@ mod tests {
         let outage = |why: &str| Err(StoreError::Failure(Failure::unknown(why)));
         let (pending, done) = (ControlFlow::Continue("it".to_owned()), ControlFlow::Break(7));
         let mut reads = [outage("a"), outage("b"), Ok(pending), outage("c"), Ok(done)].into_iter();
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         let result =
-            Wait::new(MOVE_LIMIT).run("shop", || reads.next().unwrap(), |it| told.push(it));
+            Wait::new(MOVE_LIMIT).run("shop", || reads.next().unwrap(), |it| reported.push(it));
         assert_eq!(result, Ok(7));
-        assert_eq!(told, ["a; still waiting", "c; still waiting"]);
+        assert_eq!(reported, ["a; still waiting", "c; still waiting"]);
     }
 
     #[test]
@@ -102,7 +104,7 @@ mod tests {
 
     #[test]
     fn a_wait_ends_at_its_limit_with_the_last_obstacle() {
-        let wait = Wait { quiet: MOVE_LIMIT, patience: POLL_INTERVAL };
+        let wait = Wait { notice_delay: MOVE_LIMIT, timeout: POLL_INTERVAL };
         let pending = wait.until::<()>("shop", || Ok(ControlFlow::Continue("it".to_owned())));
         assert_eq!(pending, Err(Timeout::Pending("it".to_owned())));
         let unreadable = wait.until::<()>("shop", || Err(StoreError::Restless));

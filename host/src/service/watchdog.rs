@@ -31,9 +31,9 @@ pub struct Watchdog {
     path: PathBuf,
     /// That of the service's lock.
     ttl: Duration,
-    /// How much earlier than its grant says the service's last feed must come.
+    /// How long before its grant expires the service's last feed must come.
     lead: Duration,
-    /// What all agents with this device share.
+    /// The directory that all agents with this device share.
     folder: PathBuf,
     /// The file of this service's grant.
     file: PathBuf,
@@ -79,7 +79,7 @@ struct Feed {
     at: Duration,
     /// The device's timeout.
     seconds: u32,
-    /// What its owner has obeyed. Empty once it is disarmed.
+    /// The permits that the owner has applied. Empty once the device is disarmed.
     permits: Vec<Permit>,
     /// Only the owner can ask the device.
     #[serde(default)]
@@ -87,13 +87,13 @@ struct Feed {
 }
 
 impl Watchdog {
-    /// Takes part under a `name` that is unique on this machine. `runtime` is the agents' directory.
+    /// Joins under a `name` that is unique on this machine. `runtime` is the agents' directory.
     pub fn new(path: &Path, ttl: Duration, runtime: &Path, name: &str) -> io::Result<Self> {
         // Under two names the device admits only one agent, which is safe.
         let checksum = crc32fast::hash(driver::real_path(path).as_os_str().as_bytes());
         let folder = runtime.join(format!(".watchdog.{checksum:08x}"));
         hold::prepare(&folder).map_err(|error| about(&folder, &error))?;
-        let file = folder.join(format!("{name}.{GRANT}"));
+        let file = folder.join(format!("{name}.{GRANT_EXTENSION}"));
         Ok(Self {
             path: path.to_owned(),
             ttl,
@@ -125,11 +125,12 @@ impl Watchdog {
         }
     }
 
-    /// The flaw that only the open device shows, for a command that is no agent. Opening it feeds it,
-    /// so it is left alone if it is armed, or if it might stay so.
+    /// The flaw that only the open device shows, for a command other than the agent. Opening the
+    /// device feeds it, so it is left alone if it is armed, or might stay armed.
     pub fn probe(mut self) -> io::Result<Option<String>> {
         self.become_owner()?;
-        let armed = read::<Feed>(&self.folder.join(FED))?.filter(|fed| !fed.permits.is_empty());
+        let armed =
+            read::<Feed>(&self.folder.join(FEED_FILE))?.filter(|fed| !fed.permits.is_empty());
         let can_disarm = Driver::of(&self.path).is_nowayout == Some(false);
         let lacks_magic_close = match (armed, &mut self.owner) {
             (Some(fed), _) => fed.lacks_magic_close,
@@ -142,13 +143,13 @@ impl Watchdog {
         Ok(lacks_magic_close.then(|| NO_MAGIC_CLOSE.to_owned()))
     }
 
-    /// What the trial has found that does not keep the service from starting.
+    /// The flaws that the timeout trial has found. They do not keep the service from starting.
     pub fn flaws(&self) -> &[String] {
         &self.flaws
     }
 
-    /// Passes the agent's grant on, and feeds the device if that is this agent's job. Before the
-    /// first grant, that of the agent before stands.
+    /// Publishes the agent's grant, and feeds the device if that is this agent's job. Until the
+    /// first grant, the previous agent's grant applies.
     ///
     /// # Errors
     /// If the device should be fed, and is not.
@@ -193,13 +194,14 @@ impl Watchdog {
         self.own = None;
         self.become_owner()?;
         let Some(mut owner) = self.owner.take() else { return Ok(()) };
-        let armed = read::<Feed>(&self.folder.join(FED))?.filter(|fed| !fed.permits.is_empty());
+        let armed =
+            read::<Feed>(&self.folder.join(FEED_FILE))?.filter(|fed| !fed.permits.is_empty());
         let are_stopped = self.permits()?.iter().all(|permit| permit.before == Duration::MAX);
         if !are_stopped || armed.is_none() && !owner.device.is_open() {
             return Ok(());
         }
         if let Some(fed) = armed {
-            write(&self.folder.join(FED), &Feed { permits: Vec::new(), ..fed })?;
+            write(&self.folder.join(FEED_FILE), &Feed { permits: Vec::new(), ..fed })?;
         }
         if Driver::of(&self.path).is_nowayout != Some(true) {
             return owner.device.disarm().map_err(|error| about(&self.path, &error));
@@ -225,7 +227,7 @@ impl Watchdog {
         let verdict = driver.judge(self.ttl, shortest);
         self.lead = driver.lead(self.ttl, shortest.unwrap_or_default());
         self.flaws = verdict.iter().flatten().cloned().chain(driver.flaw()).collect();
-        let fed = read::<Feed>(&self.folder.join(FED))?;
+        let fed = read::<Feed>(&self.folder.join(FEED_FILE))?;
         self.flaws
             .extend(fed.filter(|fed| fed.lacks_magic_close).map(|_| NO_MAGIC_CLOSE.to_owned()));
         self.timeout = Some(verdict.map(|_| shortest.unwrap_or_default()));
@@ -238,7 +240,7 @@ impl Watchdog {
         loop {
             self.feed(Some(grant))?;
             let obeys = |fed: &Feed| self.own.is_some_and(|own| fed.permits.contains(&own));
-            match read::<Feed>(&self.folder.join(FED))?.filter(obeys) {
+            match read::<Feed>(&self.folder.join(FEED_FILE))?.filter(obeys) {
                 Some(fed) => return Ok(fed.seconds),
                 None if end < now() => return Err(self.error("the agent that feeds it hangs")),
                 None => thread::sleep(ARM_POLL),
@@ -261,7 +263,7 @@ impl Watchdog {
     /// Returns the latest feed, by any agent.
     fn feed_if_owner(&mut self) -> io::Result<Option<Feed>> {
         self.become_owner()?;
-        let Some(mut owner) = self.owner.take() else { return read(&self.folder.join(FED)) };
+        let Some(mut owner) = self.owner.take() else { return read(&self.folder.join(FEED_FILE)) };
         let fed = self.feed_as(&mut owner);
         let latest = owner.fed.clone();
         // The others must learn for themselves why it cannot be opened.
@@ -275,7 +277,7 @@ impl Watchdog {
         let is_recent = owner.fed.as_ref().is_some_and(|fed| {
             fed.permits == permits && at < fed.at + Duration::from_secs(fed.seconds.into()) / 10
         });
-        if is_recent || before < at + SLACK {
+        if is_recent || before < at + MIN_FEED_TIME {
             return Ok(());
         }
         let timeouts: Vec<_> = permits.iter().map(|permit| permit.seconds).collect();
@@ -286,7 +288,7 @@ impl Watchdog {
         let seconds = seconds.map_err(|error| about(&self.path, &error))?;
         let lacks_magic_close = owner.device.lacks_magic_close()?;
         let fed = Feed { at, seconds, permits, lacks_magic_close };
-        write(&self.folder.join(FED), owner.fed.insert(fed))
+        write(&self.folder.join(FEED_FILE), owner.fed.insert(fed))
     }
 
     fn become_owner(&mut self) -> io::Result<()> {
@@ -305,13 +307,13 @@ impl Watchdog {
         }
     }
 
-    /// Those of all services, with the shortest timeout first.
+    /// The permits of all services, with the shortest timeout first.
     fn permits(&self) -> io::Result<Vec<Permit>> {
         let mut permits = Vec::from_iter(self.own);
         for entry in fs::read_dir(&self.folder).map_err(|error| about(&self.folder, &error))? {
             let path = entry?.path();
             let is_known = self.own.is_some() && path == self.file;
-            if !is_known && path.extension().is_some_and(|kind| kind == GRANT) {
+            if !is_known && path.extension().is_some_and(|kind| kind == GRANT_EXTENSION) {
                 permits.extend(read::<Permit>(&path)?);
             }
         }
@@ -347,12 +349,12 @@ fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
 
 const NO_MAGIC_CLOSE: &str = "the watchdog's driver lacks the magic close, so killing the agent \
     disarms it and the service can run twice: use another device, such as that of softdog";
-const GRANT: &str = "grant";
-const FED: &str = "fed";
+const GRANT_EXTENSION: &str = "grant";
+const FEED_FILE: &str = "fed";
 /// For a device that cannot be disarmed, so that it outlasts a shutdown or a restart of the agent.
 const LONG_TIMEOUTS: [u32; 6] = [600, 255, 120, 60, 30, 15];
 /// The least time that a feed gets before the fuse kills this process.
-const SLACK: Duration = Duration::from_millis(200);
+const MIN_FEED_TIME: Duration = Duration::from_millis(200);
 /// Several turns of an idle agent.
 const ARM_LIMIT: Duration = Duration::from_secs(1);
 const ARM_POLL: Duration = Duration::from_millis(5);

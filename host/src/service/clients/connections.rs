@@ -23,7 +23,7 @@ pub struct Connections {
 pub struct Connection {
     /// The engine's unit.
     pub engine: String,
-    /// When the oldest of those processes has started.
+    /// When the oldest of those processes started.
     since: u64,
 }
 
@@ -66,9 +66,9 @@ impl Connections {
         let daemon = daemons.find(|it| sockets(it, usize::MAX).any(|inode| inode == server.inode));
         let mut engine = None;
         if let Some(unit) = daemon.and_then(|daemon| daemon.group.rsplit('/').next()) {
-            let shown =
+            let delegate =
                 self.systemd.control(&["show", "--value", "--property=Delegate", "--", unit])?;
-            engine = (shown == "yes").then(|| unit.to_owned());
+            engine = (delegate == "yes").then(|| unit.to_owned());
         }
         // A connection that has just been closed says nothing about its address.
         let is_open = || Ok::<_, io::Error>(netlink::accepted_sockets()?.contains(server));
@@ -86,7 +86,7 @@ impl Connection {
     }
 }
 
-/// When each control group has begun that is neither systemd's own, nor a service or a login.
+/// The start time of each control group that is not systemd's own, a service or a login.
 fn container_starts(processes: &[Process]) -> BTreeMap<&str, u64> {
     let mut starts = BTreeMap::new();
     for Process { group, started, .. } in processes {
@@ -127,9 +127,9 @@ fn processes() -> io::Result<Vec<Process>> {
 }
 
 /// The inodes of the sockets among a process's first descriptors. It may end at any time.
-fn sockets(process: &Process, most: usize) -> impl Iterator<Item = u32> + use<> {
+fn sockets(process: &Process, limit: usize) -> impl Iterator<Item = u32> + use<> {
     let entries = fs::read_dir(format!("/proc/{}/fd", process.id)).into_iter().flatten();
-    entries.take(most).filter_map(|entry| {
+    entries.take(limit).filter_map(|entry| {
         let target = fs::read_link(entry.ok()?.path()).ok()?;
         target.to_str()?.strip_circumfix("socket:[", ']')?.parse().ok()
     })

@@ -45,7 +45,7 @@ pub struct Naming {
     has_other_stop: bool,
 }
 
-/// Gives the names of the project of a Compose command that does not name it.
+/// Resolves the project names of a Compose command that does not state one.
 type Resolver<'a> = &'a dyn Fn(&Invocation) -> Names;
 
 /// What a command is for.
@@ -148,7 +148,7 @@ impl Naming {
 
     fn read_docker(&mut self, command: &[&str], role: Role, context: &Context<'_>) {
         let global = Arguments::parse(&command[1..], |option| !DOCKER_FLAGS.contains(&option));
-        if !context.is_usual_engine(&global) {
+        if !context.is_default_engine(&global) {
             return self.has_other_engine = true;
         }
         let words = global.rest.strip_prefix(&["container"]).unwrap_or(global.rest);
@@ -170,7 +170,7 @@ impl Naming {
     }
 
     fn read_compose(&mut self, command: &[&str], role: Role, context: &Context<'_>) {
-        if !context.is_usual_engine(&compose_options(&command[1..])) {
+        if !context.is_default_engine(&compose_options(&command[1..])) {
             return self.has_other_engine = true;
         }
         self.read_project(command, &command[1..], role, context);
@@ -262,7 +262,7 @@ impl<'a> Context<'a> {
         self.variables.insert("PWD".into(), self.directory.display().to_string());
     }
 
-    fn is_usual_engine(&self, global: &Arguments<'_>) -> bool {
+    fn is_default_engine(&self, global: &Arguments<'_>) -> bool {
         let variables =
             ["DOCKER_HOST", "DOCKER_CONTEXT"].iter().filter_map(|name| self.variables.get(*name));
         let mut hosts = global
@@ -284,11 +284,11 @@ impl<'a> Context<'a> {
     fn has_own_context(&self, global: &Arguments<'_>) -> bool {
         let variable = |name| self.variables.get(name).map(String::as_str);
         let given = global.values(&["--config"]).last().or(variable("DOCKER_CONFIG"));
-        let usual = || {
+        let default = || {
             let home = variable("HOME").map(PathBuf::from).or_else(|| home(self.user.as_ref()?));
             Some(home?.join(".docker"))
         };
-        let Some(folder) = given.map_or_else(usual, |folder| Some(self.directory.join(folder)))
+        let Some(folder) = given.map_or_else(default, |folder| Some(self.directory.join(folder)))
         else {
             return false;
         };
@@ -345,7 +345,8 @@ impl<'a> Arguments<'a> {
             let last = word.chars().last().filter(|_| !word.starts_with("--"));
             let is_attached = last.is_some()
                 && word.get(..2).is_some_and(|first| word.len() > 2 && takes_value(first));
-            let option = last.map_or_else(|| (*word).to_owned(), |letter| format!("-{letter}"));
+            let option =
+                last.map_or_else(|| (*word).to_owned(), |character| format!("-{character}"));
             match (word.split_once('='), rest) {
                 _ if is_attached => options.push((&word[..2], word[2..].trim_start_matches('='))),
                 (Some(pair), _) => options.push(pair),
@@ -381,7 +382,7 @@ fn operands<'a>(mut words: &'a [&'a str]) -> Vec<String> {
     names
 }
 
-/// Whether the words after `kill` send a signal that programs outlast.
+/// Whether the words after `kill` send a signal that programs survive.
 fn is_reload(words: &[&str]) -> bool {
     let options = Arguments::parse(words, |option| VERB_OPTIONS.contains(&option));
     options.values(&["-s", "--signal"]).any(|signal| {
@@ -395,13 +396,15 @@ fn home(user: &str) -> Option<PathBuf> {
 
 fn is_name(word: &str) -> bool {
     word.starts_with(|first: char| first.is_ascii_alphanumeric())
-        && word.chars().all(|letter| letter.is_ascii_alphanumeric() || "_.-".contains(letter))
+        && word
+            .chars()
+            .all(|character| character.is_ascii_alphanumeric() || "_.-".contains(character))
 }
 
 /// Compose keeps only some characters of a name.
 fn project_name(text: &str) -> Option<String> {
     let mut name = text.to_ascii_lowercase();
-    name.retain(|letter| letter.is_ascii_alphanumeric() || "_-".contains(letter));
+    name.retain(|character| character.is_ascii_alphanumeric() || "_-".contains(character));
     Some(name).filter(|name| is_name(name) && !text.contains('$'))
 }
 

@@ -1,4 +1,4 @@
-//! A small map in a file, for what later agents cannot find out again.
+//! A small persistent map, for facts that later agents cannot rediscover.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -12,7 +12,7 @@ pub struct Notes {
     file: PathBuf,
     /// It is read when it is first needed.
     all: Option<BTreeMap<String, String>>,
-    /// Whether the file is behind.
+    /// Whether the file lacks recent changes.
     is_dirty: bool,
 }
 

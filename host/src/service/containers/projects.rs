@@ -100,10 +100,10 @@ impl Projects {
             Ask::Again | Ask::UnlessRemembered | Ask::AndRemember => is_older(Duration::ZERO),
         };
         if is_due && self.has_files(compose) {
-            let inform = |why: &Error| log::info!("Compose does not name its project: {why}");
+            let log_failure = |why: &Error| log::info!("Compose does not name its project: {why}");
             // A stop may have unmounted the volume meanwhile.
             let name =
-                compose.project().inspect_err(inform).ok().filter(|_| self.has_files(compose));
+                compose.project().inspect_err(log_failure).ok().filter(|_| self.has_files(compose));
             if let Some(name) = &name {
                 self.remember(&key, name, ask);
             }

@@ -13,7 +13,7 @@ use coracle_store::lock::now;
 use super::engine::{Container, Settings};
 use super::{Containers, lock};
 
-/// How far a part is.
+/// The lifecycle stage of a part.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     Starting,
@@ -22,8 +22,8 @@ pub enum Stage {
     Down,
 }
 
-/// What the former policy of a container that has ended calls for.
-enum End {
+/// What a stopped container's original restart policy calls for.
+enum Reaction {
     Restart {
         has_crashed: bool,
         is_brief: bool,
@@ -32,7 +32,7 @@ enum End {
     Failure,
 }
 
-/// How a container was restarted so far.
+/// The restart history of a container.
 #[derive(Clone, Default)]
 pub(super) struct Restarts {
     count: u64,
@@ -45,14 +45,14 @@ pub(super) struct Restarts {
 pub(super) struct Needed {
     name: String,
     /// When it was first found to be removed.
-    pub missed: Option<Instant>,
+    pub missing_since: Option<Instant>,
     /// Whether there was maintenance since it was last seen, in which it may have been retired.
-    is_excused: bool,
+    may_be_retired: bool,
 }
 
 impl Restarts {
     /// Counts a restart, unless it must wait. Crashes need no backoff, since they fail the service.
-    fn admit(&mut self, backs_off: bool, now: Instant) -> bool {
+    fn try_restart(&mut self, backs_off: bool, now: Instant) -> bool {
         let last = self.backoff.filter(|_| backs_off);
         if last.is_some_and(|(due, _)| now < due) {
             return false;
@@ -75,19 +75,19 @@ impl Containers {
         known.needed.clear();
     }
 
-    /// Says until when containers may be restarted, on the lock's clock. It does not block.
+    /// Sets until when containers may be restarted, on the lock's clock. It does not block.
     pub fn allow_restarts(&self, until: Option<Duration>) {
         let before = mem::replace(&mut *lock(&self.restarts_until), until);
         if before.is_none() {
             let mut all = lock(&self.known);
             for needed in all.values_mut().flat_map(|known| known.needed.values_mut()) {
-                needed.is_excused = true;
+                needed.may_be_retired = true;
             }
         }
     }
 
     /// Whether any part has named containers.
-    pub fn are_named(&self) -> bool {
+    pub fn has_selectors(&self) -> bool {
         lock(&self.known).values().any(|known| !known.selectors.is_empty())
     }
 
@@ -102,15 +102,15 @@ impl Containers {
         let all = self.find(part)?;
         for container in &all {
             let (id, name) = (&container.id, container.name().to_owned());
-            let end = self.examine(part, id, || *stage)?;
-            if let Some(End::Failure) = end {
+            let reaction = self.examine(part, id, || *stage)?;
+            if let Some(Reaction::Failure) = reaction {
                 ended = Some(name.clone());
             }
-            let is_needed =
-                end.is_some() || container.is_active() && lock(&self.policies).get(id).is_some();
+            let is_needed = reaction.is_some()
+                || container.is_active() && lock(&self.policies).get(id).is_some();
             if let Some(known) = lock(&self.known).get_mut(part) {
                 known.needed.remove(id);
-                let needed = Needed { name, missed: None, is_excused: false };
+                let needed = Needed { name, missing_since: None, may_be_retired: false };
                 known.needed.extend(is_needed.then(|| (id.clone(), needed)));
             }
         }
@@ -120,7 +120,9 @@ impl Containers {
             lock(&self.known).entry(part.to_owned()).and_modify(|known| known.needed.clear());
             return Ok(ended);
         }
-        let overdue = removed.into_iter().find(|(_, missed)| missed.elapsed() >= REPLACEMENT);
+        let overdue = removed
+            .into_iter()
+            .find(|(_, missing_since)| missing_since.elapsed() >= REPLACEMENT_LIMIT);
         Ok(ended.or(overdue.map(|(name, _)| name)))
     }
 
@@ -132,10 +134,11 @@ impl Containers {
         let has_others = listed.iter().any(Container::is_active);
         known.needed.retain(|id, needed| {
             let is_replaced = listed.iter().any(|container| container.name() == needed.name);
-            is_listed(id) || !(is_replaced || needed.is_excused && has_others)
+            is_listed(id) || !(is_replaced || needed.may_be_retired && has_others)
         });
         let gone = known.needed.iter_mut().filter(|(id, _)| !is_listed(id));
-        gone.map(|(_, it)| (it.name.clone(), *it.missed.get_or_insert_with(Instant::now))).collect()
+        gone.map(|(_, it)| (it.name.clone(), *it.missing_since.get_or_insert_with(Instant::now)))
+            .collect()
     }
 
     /// Starts the containers of a part that Docker would restart, if the part is up. Returns the
@@ -146,14 +149,14 @@ impl Containers {
             if container.is_active() && self.is_settled(part, &container.id) {
                 continue;
             }
-            let end = self.examine(part, &container.id, || *stage)?;
-            let Some(End::Restart { has_crashed, is_brief }) = end else { continue };
+            let reaction = self.examine(part, &container.id, || *stage)?;
+            let Some(Reaction::Restart { has_crashed, is_brief }) = reaction else { continue };
             let _restarting = lock(&self.restarting);
             let is_allowed = *stage == Stage::Up && self.may_restart();
             match lock(&self.known).get_mut(part) {
                 Some(known) if is_allowed => {
                     let restarts = known.restarts.entry(container.id.clone()).or_default();
-                    if !restarts.admit(is_brief && !has_crashed, Instant::now()) {
+                    if !restarts.try_restart(is_brief && !has_crashed, Instant::now()) {
                         continue;
                     }
                 }
@@ -170,11 +173,11 @@ impl Containers {
 
     /// Waits until no restart is in progress, and turns off the policies that Docker still has, as a
     /// stop must. A failure does not hold the stop up.
-    pub fn take_policies(&self, part: &str) {
+    pub fn disable_policies(&self, part: &str) {
         drop(lock(&self.restarting));
         let known = lock(&self.known).get(part).cloned().unwrap_or_default();
         for id in known.ids.difference(&known.settled) {
-            match self.take_policy(id) {
+            match self.disable_policy(id) {
                 Ok(()) => self.set_settled(part, id, true),
                 // Each further container might wait for an engine that hangs.
                 Err(why) => return log::warn!("a container keeps its restart policy: {why}"),
@@ -182,14 +185,14 @@ impl Containers {
         }
     }
 
-    /// Turns a container's restart policy off, and keeps it.
-    pub(super) fn take_policy(&self, id: &str) -> io::Result<()> {
-        let has_policy = self.note_policy(id)?.is_some_and(|settings| settings.policy.is_some());
+    /// Turns a container's restart policy off, and records it.
+    pub(super) fn disable_policy(&self, id: &str) -> io::Result<()> {
+        let has_policy = self.record_policy(id)?.is_some_and(|settings| settings.policy.is_some());
         if has_policy { self.engine.set_restart_policy(id, "no", 0) } else { Ok(()) }
     }
 
     /// `None` if the container is gone.
-    fn note_policy(&self, id: &str) -> io::Result<Option<Settings>> {
+    fn record_policy(&self, id: &str) -> io::Result<Option<Settings>> {
         let Some(settings) = self.engine.settings(id)? else { return Ok(None) };
         if let Some(policy) = &settings.policy {
             match settings.max_restarts {
@@ -201,15 +204,22 @@ impl Containers {
         Ok(Some(settings))
     }
 
-    /// Puts a container's policy where the stage wants it, and says what is left for the agent to do.
-    fn examine(&self, part: &str, id: &str, stage: impl Fn() -> Stage) -> io::Result<Option<End>> {
-        let Some(settings) = self.note_policy(id)? else { return Ok(None) };
+    /// Enables or disables a container's policy to suit the stage, and returns what the agent must
+    /// do.
+    fn examine(
+        &self,
+        part: &str,
+        id: &str,
+        stage: impl Fn() -> Stage,
+    ) -> io::Result<Option<Reaction>> {
+        let Some(settings) = self.record_policy(id)? else { return Ok(None) };
         let Some(policy) = lock(&self.policies).get(id).map(str::to_owned) else {
             self.set_settled(part, id, true);
             return Ok(None);
         };
-        let (end, is_on) = (self.end_of(part, id, &settings, &policy)?, settings.policy.is_some());
-        if end.is_none() && !is_on && self.is_settled(part, id) {
+        let (reaction, has_policy) =
+            (self.reaction_to(part, id, &settings, &policy)?, settings.policy.is_some());
+        if reaction.is_none() && !has_policy && self.is_settled(part, id) {
             return Ok(None);
         }
         if stage() == Stage::Starting {
@@ -217,18 +227,18 @@ impl Containers {
             if self.may_restart() {
                 self.set_settled(part, id, false);
                 // It has outlasted an earlier run, as after `compose stop`.
-                if !is_on {
+                if !has_policy {
                     self.engine.set_restart_policy(id, &policy, self.limit(id).unwrap_or(0))?;
                 }
                 return Ok(None);
             }
         }
-        if is_on {
+        if has_policy {
             self.engine.set_restart_policy(id, "no", 0)?;
         }
         // A unit that is down may be about to start.
         self.set_settled(part, id, stage() != Stage::Down);
-        Ok(end)
+        Ok(reaction)
     }
 
     fn may_restart(&self) -> bool {
@@ -253,13 +263,13 @@ impl Containers {
         lock(&self.policies).get(&limit_key(id)).and_then(|limit| limit.parse().ok())
     }
 
-    fn end_of(
+    fn reaction_to(
         &self,
         part: &str,
         id: &str,
         settings: &Settings,
         policy: &str,
-    ) -> io::Result<Option<End>> {
+    ) -> io::Result<Option<Reaction>> {
         let mut all = lock(&self.known);
         let (Some(known), Some(started)) = (all.get_mut(part), settings.started) else {
             return Ok(None);
@@ -281,10 +291,10 @@ impl Containers {
         let limit = self.limit(id);
         // Compose stops a container before it replaces it.
         if limit.is_some() && restarts >= limit || self.engine.was_stopped(id, started)? {
-            return Ok(Some(End::Failure));
+            return Ok(Some(Reaction::Failure));
         }
-        let is_brief = settings.finished.is_none_or(|finished| finished < started + GOOD_RUN);
-        Ok(Some(End::Restart { has_crashed: has_failed, is_brief }))
+        let is_brief = settings.finished.is_none_or(|finished| finished < started + STABLE_RUN);
+        Ok(Some(Reaction::Restart { has_crashed: has_failed, is_brief }))
     }
 }
 
@@ -294,9 +304,9 @@ fn limit_key(id: &str) -> String {
 }
 
 /// A run of this length ends the backoff, as for Docker.
-const GOOD_RUN: Duration = Duration::from_secs(10);
+const STABLE_RUN: Duration = Duration::from_secs(10);
 /// How long Compose may take to replace a container that it has removed.
-const REPLACEMENT: Duration = Duration::from_secs(9);
+const REPLACEMENT_LIMIT: Duration = Duration::from_secs(9);
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
@@ -306,9 +316,10 @@ mod tests {
 
     #[test]
     fn the_pause_between_brief_runs_doubles_up_to_a_minute() {
-        let (mut restarts, begun) = (Restarts::default(), Instant::now());
-        let is_due = |second: &u64| restarts.admit(true, begun + Duration::from_secs(*second));
+        let (mut restarts, started_at) = (Restarts::default(), Instant::now());
+        let is_due =
+            |second: &u64| restarts.try_restart(true, started_at + Duration::from_secs(*second));
         assert_eq!(Vec::from_iter((0..200).filter(is_due)), [0, 1, 3, 7, 15, 31, 63, 123, 183]);
-        assert!(restarts.admit(false, begun));
+        assert!(restarts.try_restart(false, started_at));
     }
 }

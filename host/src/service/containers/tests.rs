@@ -252,7 +252,7 @@ fn docker_has_the_policies_only_until_a_start_ends_or_a_stop_begins() {
     daemon.set(1, "Limit", json!(4));
     let ends: [fn(&Containers); 3] = [
         |agent| assert_eq!(restart(agent), [""; 0]),
-        |agent| agent.take_policies("unit"),
+        |agent| agent.disable_policies("unit"),
         |agent| {
             agent.allow_restarts(None);
             agent.supervise("unit", || Stage::Starting).unwrap();
@@ -287,7 +287,7 @@ fn a_container_that_is_removed_without_a_successor_is_a_failure() {
         containers.allow_restarts(Some(Duration::MAX));
         assert_eq!(ended(stage), None);
         for needed in lock(&containers.known).get_mut("unit").unwrap().needed.values_mut() {
-            needed.missed = needed.missed.map(|at| at - Duration::from_secs(10));
+            needed.missing_since = needed.missing_since.map(|at| at - Duration::from_secs(10));
         }
         assert_eq!(ended(Stage::Up).as_deref(), is_failure.then_some("web"));
     }

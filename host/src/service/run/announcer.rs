@@ -18,7 +18,7 @@ pub struct Announcer {
     service: String,
     notifier: Notifier,
     /// When systemd's watchdog was last pinged.
-    alive: Instant,
+    last_ping: Instant,
     last: Change,
     /// The token of the last turn in which the service has come up.
     settled_token: u64,
@@ -51,7 +51,8 @@ impl Announcer {
                 let Some(hook) = shared.get().on_change else { continue };
                 if let Some(at) = change.arrival {
                     thread::sleep(CAUSE_DELAY.saturating_sub(at.elapsed()));
-                    change.reason = defused(&latest.lock().unwrap_or_else(PoisonError::into_inner));
+                    change.reason =
+                        sanitized(&latest.lock().unwrap_or_else(PoisonError::into_inner));
                 }
                 let variables = [
                     ("CORACLE_SERVICE", service.clone()),
@@ -73,7 +74,7 @@ impl Announcer {
         Ok(Self {
             service: site.service.clone(),
             notifier,
-            alive: Instant::now(),
+            last_ping: Instant::now(),
             last: Change::default(),
             settled_token: 0,
             cause,
@@ -87,8 +88,8 @@ impl Announcer {
 
     /// Announces the report if its state or health has changed, and pings systemd's watchdog.
     pub fn update(&mut self, report: &Report) {
-        if self.notifier.watchdog().is_some_and(|span| self.alive.elapsed() >= span) {
-            self.alive = Instant::now();
+        if self.notifier.watchdog().is_some_and(|interval| self.last_ping.elapsed() >= interval) {
+            self.last_ping = Instant::now();
             self.notifier.tell("WATCHDOG=1");
         }
         if let Some(cause) = &report.cause {
@@ -157,8 +158,8 @@ impl Announcer {
     }
 }
 
-/// Removes what a careless hook could pass to a shell, since the text comes from another machine.
-fn defused(cause: &str) -> String {
+/// Removes shell metacharacters: the text comes from another machine, and a hook may not quote it.
+fn sanitized(cause: &str) -> String {
     cause.chars().filter(|it| it.is_alphanumeric() || " .,:_-/@".contains(*it)).collect()
 }
 

@@ -46,15 +46,15 @@ impl Cluster {
     /// Starts a thread that sends the view at each change of its keys, and at intervals.
     pub fn watch(self, ttl: Duration, inbox: Inbox) -> io::Result<()> {
         let mut client = self.client()?;
-        // Long spans are for links on which traffic is dear.
+        // A long TTL suggests a link on which traffic is expensive.
         let interval = if ttl > DEFAULT_HOLD { ttl / 5 } else { INTERVAL };
-        let (mut watch, mut answered, mut is_told) = (None, Instant::now(), false);
+        let (mut watch, mut answered, mut is_reported) = (None, Instant::now(), false);
         let work = move || {
             loop {
                 match self.next_view(&mut client, &mut watch, interval) {
                     Ok(view) => {
                         answered = Instant::now();
-                        if std::mem::take(&mut is_told) {
+                        if std::mem::take(&mut is_reported) {
                             say(&self.service, "the cluster answers again");
                         }
                         if !inbox.send(Input::View(view)) {
@@ -63,7 +63,9 @@ impl Cluster {
                     }
                     Err(why) => {
                         watch = None;
-                        if answered.elapsed() > SILENCE && !std::mem::replace(&mut is_told, true) {
+                        if answered.elapsed() > SILENCE
+                            && !std::mem::replace(&mut is_reported, true)
+                        {
                             say(&self.service, format_args!("{why}; still trying"));
                         }
                         thread::sleep(interval / 4);
@@ -74,7 +76,7 @@ impl Cluster {
         spawn("view", work).map(drop)
     }
 
-    /// Starts a thread that finds out once whether the cluster could do without this machine.
+    /// Starts a thread that checks once whether the cluster could survive without this machine.
     pub fn survey(&self, inbox: Inbox) -> io::Result<JoinHandle<()>> {
         let (mut client, machine) = (self.client()?, self.machine.clone());
         spawn("survey", move || {
@@ -94,7 +96,7 @@ impl Cluster {
             };
             let mut unwritten = None;
             loop {
-                let first = match pending.recv_timeout(DETAILS_AGAIN) {
+                let first = match pending.recv_timeout(DETAILS_RETRY_INTERVAL) {
                     Err(RecvTimeoutError::Disconnected) => return,
                     first => first.ok(),
                 };
@@ -120,9 +122,9 @@ impl Cluster {
     ) -> Result<View, StoreError> {
         if let Some(watch) = watch {
             // One read covers all changes that have arrived.
-            let mut longest = interval;
-            while watch.next_within(longest)?.is_some() {
-                longest = Duration::ZERO;
+            let mut limit = interval;
+            while watch.next_within(limit)?.is_some() {
+                limit = Duration::ZERO;
             }
         } else {
             *watch = Some(client.watch(PREFIX, true, None)?);
@@ -149,4 +151,4 @@ const LIMIT: Duration = Duration::from_secs(2);
 /// The lock's queue is not watched, but read this often.
 const INTERVAL: Duration = Duration::from_secs(1);
 const SILENCE: Duration = Duration::from_secs(3);
-const DETAILS_AGAIN: Duration = Duration::from_secs(10);
+const DETAILS_RETRY_INTERVAL: Duration = Duration::from_secs(10);

@@ -27,11 +27,11 @@ pub struct Queue {
     ttl: Duration,
     /// The description of this agent's places: its machine, and a random number.
     who: String,
-    /// That of the agent before, while its places may be released.
+    /// The previous agent's description, while its places may be released.
     predecessor: Option<String>,
     /// Whether no agent has run since the machine booted.
     pub is_first: bool,
-    /// Holds `who` for the next agent. Its file lock proves that the one before has ended.
+    /// Holds `who` for the next agent. Its file lock proves that the previous one has ended.
     record: File,
     /// Counts requests, so that a thread can tell that its own is outdated.
     request: Arc<AtomicU64>,
@@ -91,10 +91,10 @@ impl Queue {
         let (current, inbox) = (Arc::clone(&self.request), self.inbox.clone());
         let (request, ttl) = (current.load(Ordering::Relaxed), self.ttl);
         let (mut client, service) = (self.cluster.client()?, self.cluster.service.clone());
-        let wish = LockOptions::new().who(&self.who).span(ttl);
+        let options = LockOptions::new().who(&self.who).span(ttl);
         let work = move || {
             while current.load(Ordering::Relaxed) == request {
-                match client.stand_in_line(&lock_name(&service), &wish) {
+                match client.stand_in_line(&lock_name(&service), &options) {
                     Ok(place) => {
                         let place = Arc::new(place);
                         inbox.send(Input::Place(request, Arc::clone(&place)));
@@ -102,7 +102,7 @@ impl Queue {
                     }
                     Err(why) => log::info!("{service}: no place in line: {why}"),
                 }
-                thread::sleep(AGAIN);
+                thread::sleep(RETRY_INTERVAL);
             }
         };
         spawn("place", work).map(drop)
@@ -157,14 +157,15 @@ impl Drop for Queue {
 
 /// Wakes the event loop at each change of the place, and explains why it cannot get the lock.
 fn follow(service: &str, place: &Place, ttl: Duration, inbox: &Inbox) {
-    let mut is_told = false;
+    let mut is_reported = false;
     loop {
-        let news = place.next(Duration::from_secs(1));
-        if news.is_some() && !inbox.send(Input::Wake) {
+        let update = place.next(Duration::from_secs(1));
+        if update.is_some() && !inbox.send(Input::Wake) {
             return;
         }
-        let may_be_too_short = !is_told && ttl < MIN_HOLD && place.stand() == LockStatus::Coming;
-        match news {
+        let may_be_too_short =
+            !is_reported && ttl < MIN_HOLD && place.stand() == LockStatus::Coming;
+        match update {
             Some(LockStatus::Lost(_) | LockStatus::Left) => return,
             Some(LockStatus::Refused(why)) => {
                 say(service, format_args!("no place in line: {}; still trying", refusal(why)));
@@ -174,7 +175,7 @@ fn follow(service: &str, place: &Place, ttl: Duration, inbox: &Inbox) {
                 say(service, format_args!("waiting for {seconds} s: the cluster was just formed"));
             }
             None if may_be_too_short && place.silence() > MIN_HOLD => {
-                is_told = true;
+                is_reported = true;
                 say(service, "no place in line yet; members below level 3 need --ttl 3s or more");
             }
             _ => {}
@@ -182,7 +183,7 @@ fn follow(service: &str, place: &Place, ttl: Duration, inbox: &Inbox) {
     }
 }
 
-const AGAIN: Duration = Duration::from_millis(250);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The shortest span of a lock below level 3.
 const MIN_HOLD: Duration = Duration::from_millis(MIN_LEASE);

@@ -20,7 +20,7 @@ pub struct Readiness {
     /// That problem, and when its tolerance ends.
     network: Option<(String, Instant)>,
     units: Option<String>,
-    /// Why the ready check fails, and how often it has in a row.
+    /// Why the ready check fails, and its consecutive failures.
     check: Option<(String, u32)>,
 }
 
@@ -40,7 +40,7 @@ impl Readiness {
         inbox: &Inbox,
     ) -> io::Result<Self> {
         let (definition, mut readiness) = (shared.get(), Self::default());
-        readiness.take(Finding::Network(network_problem(&definition)?));
+        readiness.on_finding(Finding::Network(network_problem(&definition)?));
         readiness.grace = definition.ttl() * 2 / 5;
         if definition.addresses().next().is_some() {
             let find = move || network_problem(&definition).map(Finding::Network);
@@ -64,7 +64,7 @@ impl Readiness {
         Ok(readiness)
     }
 
-    pub fn take(&mut self, finding: Finding) {
+    pub fn on_finding(&mut self, finding: Finding) {
         match finding {
             Finding::Network(problem) => {
                 let end = self.network.take().map_or(Instant::now() + self.grace, |(_, end)| end);
@@ -78,7 +78,8 @@ impl Readiness {
         }
     }
 
-    /// Forgets a problem of the units that a stop in progress may have caused. Each start looks again.
+    /// Forgets a problem of the units that a stop in progress may have caused. Each start checks
+    /// again.
     pub fn forget_units(&mut self) {
         self.units = None;
     }
@@ -105,11 +106,11 @@ pub fn watch_flaws(
     examiner: Examiner,
     inbox: &Inbox,
 ) -> io::Result<()> {
-    let (mut lasting, mut examined, mut rounds) = (Vec::new(), None, 0);
+    let (mut slow_flaws, mut examined, mut rounds) = (Vec::new(), None, 0);
     repeat(CHECK_INTERVAL, inbox, move || {
         let definition = shared.get();
         let is_new = examined.replace(definition.clone()).as_ref() != Some(&definition);
-        rounds = if is_new { 0 } else { (rounds + 1) % LASTING_ROUNDS };
+        rounds = if is_new { 0 } else { (rounds + 1) % SLOW_FLAW_ROUNDS };
         if rounds % FLAW_ROUNDS != 0 {
             return Ok(Input::Wake);
         }
@@ -120,14 +121,14 @@ pub fn watch_flaws(
                 flaws::of_checks(&definition)?,
                 interfaces::misplaced(&interfaces::all()?, &definition),
             ];
-            lasting = all.into_iter().flatten().collect();
+            slow_flaws = all.into_iter().flatten().collect();
         }
-        let seen = || match examiner.look() {
-            Ok(sighting) => sighting.flaw,
+        let seen = || match examiner.observe() {
+            Ok(observation) => observation.flaw,
             Err(why) => Some(format!("its processes cannot be examined: {why}")),
         };
         let flaws =
-            lasting.iter().cloned().chain(examiner.declared_flaw()?.or_else(seen)).collect();
+            slow_flaws.iter().cloned().chain(examiner.declared_flaw()?.or_else(seen)).collect();
         Ok(Input::Flaws { flaws, follows: followed(&site, &definition)? })
     })
 }
@@ -187,10 +188,10 @@ const NETWORK_INTERVAL: Duration = Duration::from_millis(100);
 /// Units are examined less often, since that takes a process.
 const UNIT_INTERVAL: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Flaws are looked for after this many intervals, and when the definition changes.
+/// Flaws are checked after this many intervals, and when the definition changes.
 const FLAW_ROUNDS: u32 = 10;
 /// The order of the units takes many processes to find, and rarely changes.
-const LASTING_ROUNDS: u32 = 300;
+const SLOW_FLAW_ROUNDS: u32 = 300;
 const STANDBY_FAILURES: u32 = 2;
-/// More, so that a standby with the same problem has left the queue by then.
+/// Higher, so that a standby with the same problem has left the queue by then.
 const HOLDER_FAILURES: u32 = 5;

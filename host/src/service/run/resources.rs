@@ -39,7 +39,7 @@ pub struct Resources {
     may_have_leftovers: bool,
     /// Replaced with the definition, which outdates a check in progress.
     revision: Arc<()>,
-    /// The deadlines that the guards have got.
+    /// The deadlines last sent to the guards.
     deadlines: Option<Deadlines>,
     units: Option<Arc<Units>>,
     clients: Option<Arc<Clients>>,
@@ -57,7 +57,7 @@ pub struct Resources {
     inspection: Option<Inspection>,
     sweeps: Sweeps,
     /// The latest search for containers to restart.
-    revival: Option<(Instant, JoinHandle<()>)>,
+    restart_check: Option<(Instant, JoinHandle<()>)>,
 }
 
 /// A guard that this process has started.
@@ -107,7 +107,7 @@ impl Resources {
             addresses: Addresses::new(movable),
             inspection: None,
             sweeps: Sweeps::default(),
-            revival: None,
+            restart_check: None,
         })
     }
 
@@ -140,8 +140,10 @@ impl Resources {
             && let Some(deadlines) = deadlines
         {
             let address_guard = self.address_guard.iter().map(|it| &it.guarded);
-            address_guard.chain(&self.unit_guard).for_each(|it| it.renew(last_resort(deadlines)));
-            self.command.iter().for_each(|it| it.guarded.renew(orderly(deadlines)));
+            address_guard
+                .chain(&self.unit_guard)
+                .for_each(|it| it.renew(backstop_deadline(deadlines)));
+            self.command.iter().for_each(|it| it.guarded.renew(command_deadline(deadlines)));
         }
         let mut events = Vec::new();
         if let Err(why) = self.addresses.extend(deadlines) {
@@ -182,7 +184,7 @@ impl Resources {
         let resource = self.resource(step);
         let started = match (resource, self.units.clone()) {
             (None, Some(units)) => {
-                match Guarded::through_fifo(&self.site.fifo(), last_resort(deadlines)) {
+                match Guarded::through_fifo(&self.site.fifo(), backstop_deadline(deadlines)) {
                     Ok(guarded) => self.unit_guard = Some(guarded),
                     Err(error) => return self.finish(Err(site::about(&self.site.fifo(), &error))),
                 }
@@ -231,7 +233,7 @@ impl Resources {
             (Some(Resource::Unit(unit)), Some(units)) => {
                 let (stops, containers) = (self.stops_of(&unit), Arc::clone(&self.containers));
                 let stop = move || {
-                    containers.take_policies(&unit);
+                    containers.disable_policies(&unit);
                     stops.map_or_else(|| units.stop(&unit), |stops| stops.stop(&units, &unit))?;
                     containers.forget(&unit);
                     Ok(())
@@ -252,7 +254,7 @@ impl Resources {
         Ok(())
     }
 
-    /// Begins to give the units their start commands back. The outcome arrives as an input.
+    /// Starts restoring the units' start commands. The outcome arrives as an input.
     pub fn restore(&self) -> io::Result<()> {
         let Some(stops) = self.stops.clone() else { return self.finish(Ok(())) };
         let definition = self.definition.clone();
@@ -315,7 +317,7 @@ impl Resources {
         // The shell's parent is the reaper, whose program outlives an upgrade.
         let on_loss = Some(format!("/proc/$PPID/exe service clear {}", addresses.join(" ")));
         let task = Task { on_loss, hook_timeout: CLEAR_TIMEOUT, ..Task::default() };
-        self.address_guard = Some(Process::start(&task, last_resort(deadlines), &[])?);
+        self.address_guard = Some(Process::start(&task, backstop_deadline(deadlines), &[])?);
         Ok(())
     }
 
@@ -327,7 +329,7 @@ impl Resources {
         self.containers.begin(Part::Command.name());
         self.observe(None)?;
         self.learn_names(None)?;
-        self.command = Some(Process::start(task, orderly(deadlines), &variables)?);
+        self.command = Some(Process::start(task, command_deadline(deadlines), &variables)?);
         Ok(())
     }
 
@@ -404,12 +406,12 @@ fn done(outcome: io::Result<()>) -> Option<Event> {
 }
 
 /// For a guard that asks its command to stop, and then kills it.
-const fn orderly(deadlines: Deadlines) -> Deadline {
+const fn command_deadline(deadlines: Deadlines) -> Deadline {
     Deadline { stop: deadlines.stop, kill: deadlines.kill }
 }
 
-/// For a guard that acts only once the agent's own stop has had its time.
-const fn last_resort(deadlines: Deadlines) -> Deadline {
+/// For a guard that acts only after the agent's own stop has had its chance.
+const fn backstop_deadline(deadlines: Deadlines) -> Deadline {
     Deadline { stop: deadlines.kill.saturating_sub(GUARD_LEAD), kill: deadlines.kill }
 }
 

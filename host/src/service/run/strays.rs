@@ -1,4 +1,4 @@
-//! What an agent says about the containers that have run on its machine without the lock.
+//! The warnings about containers that have run on this machine without the lock.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ pub struct Strays {
 
 impl Strays {
     /// Takes the containers that a sweep has found running, each with whether it was stopped.
-    pub fn take(&mut self, swept: io::Result<Vec<(String, bool)>>) {
+    pub fn on_sweep(&mut self, swept: io::Result<Vec<(String, bool)>>) {
         let found = match swept {
             Ok(found) => found,
             Err(why) => {
@@ -37,10 +37,10 @@ impl Strays {
     }
 
     pub fn warning(&self) -> Option<&String> {
-        let stopped = self.stopped.as_ref().filter(|(_, at)| at.elapsed() < SHOWN);
+        let stopped = self.stopped.as_ref().filter(|(_, at)| at.elapsed() < WARNING_DURATION);
         self.current.as_ref().or(stopped.map(|(text, _)| text))
     }
 }
 
 /// Long enough for a monitoring system to see it.
-const SHOWN: Duration = Duration::from_secs(600);
+const WARNING_DURATION: Duration = Duration::from_secs(600);

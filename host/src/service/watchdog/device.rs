@@ -39,10 +39,10 @@ impl Device {
     /// it has. Returns the actual one.
     pub fn feed(&mut self, timeouts: &[u32]) -> io::Result<u32> {
         self.open()?;
-        let taken = timeouts.iter().find_map(|timeout| self.set_timeout(*timeout).ok());
+        let actual = timeouts.iter().find_map(|timeout| self.set_timeout(*timeout).ok());
         let file = self.open()?;
         file.write_all(b".")?;
-        taken.map_or_else(|| exchange::<WDIOC_GETTIMEOUT>(file, 0), Ok).map_err(|error| {
+        actual.map_or_else(|| timeout_ioctl::<WDIOC_GETTIMEOUT>(file, 0), Ok).map_err(|error| {
             Error::other(format!("its timeout can be neither set nor read: {error}"))
         })
     }
@@ -59,14 +59,15 @@ impl Device {
     }
 
     fn set_timeout(&mut self, seconds: u32) -> io::Result<u32> {
-        if let Some((_, taken)) = self.timeout.filter(|(asked, _)| *asked == seconds) {
-            return Ok(taken);
+        if let Some((_, actual)) = self.timeout.filter(|(requested, _)| *requested == seconds) {
+            return Ok(actual);
         }
         let file = self.open()?;
         let is_real = file.metadata()?.file_type().is_char_device();
-        let taken = if is_real { exchange::<WDIOC_SETTIMEOUT>(file, seconds)? } else { seconds };
-        self.timeout = Some((seconds, taken));
-        Ok(taken)
+        let actual =
+            if is_real { timeout_ioctl::<WDIOC_SETTIMEOUT>(file, seconds)? } else { seconds };
+        self.timeout = Some((seconds, actual));
+        Ok(actual)
     }
 
     fn open(&mut self) -> io::Result<&mut File> {
@@ -97,7 +98,7 @@ fn support(device: &File) -> io::Result<Support> {
 
 /// Sets or gets the device's timeout, and returns it.
 #[allow(unsafe_code, reason = "only an ioctl sets a watchdog's timeout")]
-fn exchange<const REQUEST: Opcode>(device: &File, seconds: u32) -> io::Result<u32> {
+fn timeout_ioctl<const REQUEST: Opcode>(device: &File, seconds: u32) -> io::Result<u32> {
     let mut timeout = seconds.cast_signed();
     // SAFETY: each request accesses one `int`, which outlives the call.
     unsafe { ioctl(device, Updater::<REQUEST, c_int>::new(&mut timeout)) }?;

@@ -15,9 +15,9 @@ pub struct Driver {
     /// Whether it is `iTCO_wdt`. Most of its chipsets reset when their timer expires for the second
     /// time, some at the first, and the timer is exact only to a tick of 0.6 s or 1 s.
     pub is_intel: bool,
-    /// Whether it cannot be disarmed, if the kernel tells.
+    /// Whether it cannot be disarmed, if the kernel reports that.
     pub is_nowayout: Option<bool>,
-    /// Whether there is none, but a plain file in `/dev`, which a write to the missing device leaves.
+    /// Whether the path is a plain file in `/dev`, as a write to a missing device leaves behind.
     pub is_missing: bool,
 }
 
@@ -54,7 +54,7 @@ impl Driver {
     }
 
     /// The TTL that a new definition needs, if the driver is known to refuse short timeouts.
-    pub fn suited_ttl(self) -> Option<Duration> {
+    pub fn suitable_ttl(self) -> Option<Duration> {
         self.ttl_for(INTEL_MIN_TIMEOUT).filter(|_| self.is_intel)
     }
 
@@ -68,7 +68,8 @@ impl Driver {
         let needed = shortest.and_then(|timeout| self.ttl_for(timeout)).map(duration::format);
         match (shortest, needed) {
             (Some(timeout), _) if self.latest_reset(timeout) <= allowed => Ok(None),
-            // It is late only after two faults, and earlier versions have run such definitions.
+            // Only a warning: it fires late only after two faults, and existing services must keep
+            // running.
             (Some(timeout), Some(needed)) if timeout <= allowed => Ok(Some(format!(
                 "the watchdog can take twice its timeout, so it may fire too late if the agent hangs \
                  and is then killed: use --ttl {needed}"

@@ -108,7 +108,7 @@ fn the_device_is_fed_although_no_file_can_be_written() {
     let (folder, [mut a, mut b]) = machine();
     a.feed(Some(active())).unwrap();
     b.feed(Some(Grant { before: now(), ..active() })).unwrap();
-    for file in [&a.file, &b.file, &a.folder.join(FED)] {
+    for file in [&a.file, &b.file, &a.folder.join(FEED_FILE)] {
         fs::create_dir(file.with_extension("new")).unwrap();
     }
     assert!(b.feed(IDLE).is_err() && a.feed(IDLE).is_err());
@@ -140,7 +140,7 @@ fn the_working_timeout_is_tried_once_and_the_idle_one_restored() {
         a.try_and_feed(IDLE).unwrap();
         assert_eq!((writes(&folder).as_str(), &a.timeout), ("...", &Some(Ok(2))));
     }
-    assert_eq!(read::<Feed>(&a.folder.join(FED)).unwrap().unwrap().seconds, 1500);
+    assert_eq!(read::<Feed>(&a.folder.join(FEED_FILE)).unwrap().unwrap().seconds, 1500);
 }
 
 #[test]
@@ -153,8 +153,8 @@ fn a_device_with_long_timeouts_names_the_ttl_that_it_needs() {
     assert!(judge(intel, 10, Some(3)).unwrap_err().contains("--ttl 30s"));
     assert!(judge(intel, 13, Some(3)).unwrap().unwrap().contains("--ttl 30s"));
     assert_eq!(judge(intel, 30, Some(3)), Ok(None));
-    assert_eq!(intel.suited_ttl().map(|ttl| intel.timeout_for(ttl)), Some(3));
-    assert_eq!(plain.suited_ttl(), None);
+    assert_eq!(intel.suitable_ttl().map(|ttl| intel.timeout_for(ttl)), Some(3));
+    assert_eq!(plain.suitable_ttl(), None);
 }
 
 #[test]

@@ -27,29 +27,29 @@ pub struct Inspection {
 #[derive(Default)]
 pub struct Sweeps {
     latest: Option<(Instant, JoinHandle<()>)>,
-    named: Arc<Mutex<Option<Named>>>,
+    named: Arc<Mutex<Option<CachedSelectors>>>,
 }
 
 /// When the units were last read, and the containers that they name.
-type Named = (Instant, BTreeSet<Selector>);
+type CachedSelectors = (Instant, BTreeSet<Selector>);
 
 impl Resources {
-    /// Asks systemd about the units if they may have changed, and otherwise now and then.
+    /// Asks systemd about the units if they may have changed, and otherwise periodically.
     pub(super) fn inspect(&mut self) -> io::Result<()> {
         let Some(units) = self.units.clone() else { return Ok(()) };
         let invocations = units.invocations();
-        let pause = if invocations.contains(&None) { INSPECT_OFTEN } else { INSPECT_RARELY };
+        let interval = if invocations.contains(&None) { INSPECT_OFTEN } else { INSPECT_RARELY };
         let is_due = self.inspection.as_ref().is_none_or(|last| {
             last.thread.is_finished()
-                && (last.invocations != invocations || last.at.elapsed() > pause)
+                && (last.invocations != invocations || last.at.elapsed() > interval)
         });
         if !is_due {
             return Ok(());
         }
         // During maintenance, the operator may have restarted a unit.
         let services = self.definition.units().filter(|unit| unit.ends_with(".service"));
-        for (place, (unit, new)) in services.zip(&invocations).enumerate() {
-            let old = self.inspection.as_ref().map(|last| &last.invocations[place]);
+        for (position, (unit, new)) in services.zip(&invocations).enumerate() {
+            let old = self.inspection.as_ref().map(|last| &last.invocations[position]);
             if new.is_none() || old == Some(new) {
                 continue;
             }
@@ -87,7 +87,8 @@ impl Resources {
                 }
                 if names_due.is_some_and(|due| due <= Instant::now()) {
                     let ask = Ask::UnlessRemembered;
-                    let is_named = name(&containers, units.as_deref(), &definition, part, ask)?;
+                    let is_named =
+                        update_selectors(&containers, units.as_deref(), &definition, part, ask)?;
                     names_due = (!is_named).then(|| Instant::now() + ASK_DELAY);
                 }
                 let supervised =
@@ -123,7 +124,9 @@ impl Resources {
             let warn = |why: &Error| {
                 log::warn!("the containers of {} cannot be named: {why}", part.name());
             };
-            let learn = || name(&containers, units.as_deref(), &definition, part, Ask::AndRemember);
+            let learn = || {
+                update_selectors(&containers, units.as_deref(), &definition, part, Ask::AndRemember)
+            };
             let mut delay = ASK_DELAY;
             loop {
                 thread::sleep(delay);
@@ -136,15 +139,15 @@ impl Resources {
         spawn("name", work).map(drop)
     }
 
-    /// Now and then restarts the containers that have ended, if that is allowed `until` some time.
+    /// Periodically restarts the containers that have ended, if that is allowed `until` some time.
     pub fn revive(&mut self, until: Option<Duration>) -> io::Result<()> {
         self.containers.allow_restarts(until);
         let is_due = |(at, thread): &(Instant, JoinHandle<()>)| {
-            thread.is_finished() && at.elapsed() > REVIVAL_PAUSE
+            thread.is_finished() && at.elapsed() > RESTART_CHECK_INTERVAL
         };
         if until.is_none()
-            || !self.containers.are_named()
-            || !self.revival.as_ref().is_none_or(is_due)
+            || !self.containers.has_selectors()
+            || !self.restart_check.as_ref().is_none_or(is_due)
         {
             return Ok(());
         }
@@ -160,19 +163,19 @@ impl Resources {
                 };
                 let crashed = containers.restart(part.name(), || stage(units.as_deref(), part));
                 // The inspection warns of an engine that does not answer.
-                let inform =
+                let log_failure =
                     |why: &Error| log::info!("{service}: no container is restarted: {why}");
-                for container in crashed.inspect_err(inform).into_iter().flatten() {
+                for container in crashed.inspect_err(log_failure).into_iter().flatten() {
                     inbox.send(Input::Outcome(generation, Event::Crashed(index, container)));
                 }
             }
         })?;
-        self.revival = Some((Instant::now(), thread));
+        self.restart_check = Some((Instant::now(), thread));
         Ok(())
     }
 
-    /// Now and then looks for containers on a machine without the lock, and stops them if it
-    /// `is_standby`. What it finds arrives as an input.
+    /// Periodically looks for containers on a machine without the lock, and stops them if it
+    /// `is_standby`. The result arrives as an input.
     pub fn sweep(&mut self, is_standby: bool) -> io::Result<()> {
         self.containers.set_standby(is_standby);
         let is_due = |(at, thread): &(Instant, JoinHandle<()>)| {
@@ -187,7 +190,7 @@ impl Resources {
         let is_first = self.sweeps.latest.is_none();
         let sweep = move |ask| {
             let mut named = named.lock().unwrap_or_else(PoisonError::into_inner);
-            named.take_if(|(at, _)| is_first || at.elapsed() > NAMES_LAST);
+            named.take_if(|(at, _)| is_first || at.elapsed() > SELECTOR_CACHE_TIME);
             let (_, selectors) = match &mut *named {
                 Some(known) => known,
                 None => match all_selectors(&containers, units.as_deref(), &definition, ask) {
@@ -215,7 +218,7 @@ impl Resources {
             }
         };
         let thread = spawn("sweep", move || {
-            // What Docker has started at the boot must not run while Compose thinks.
+            // Stop what Docker has started at boot without waiting for Compose, which is slow.
             if is_first {
                 inbox.send(Input::Swept(sweep(Ask::Never)));
             }
@@ -266,7 +269,7 @@ fn stage(units: Option<&Units>, part: Part<'_>) -> Stage {
 
 /// Adds the containers that a part names now to those that it has. Returns whether Compose has
 /// answered all questions.
-fn name(
+fn update_selectors(
     containers: &Containers,
     units: Option<&Units>,
     definition: &Definition,
@@ -309,7 +312,7 @@ const INSPECT_RARELY: Duration = Duration::from_secs(5);
 /// Compose is asked for the name only after this time, so that it does not slow the start down.
 const ASK_DELAY: Duration = Duration::from_secs(2);
 const MAX_ASK_DELAY: Duration = Duration::from_secs(60);
-const REVIVAL_PAUSE: Duration = Duration::from_secs(1);
+const RESTART_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SWEEP_PAUSE: Duration = Duration::from_secs(2);
 /// Reading the units takes a process.
-const NAMES_LAST: Duration = Duration::from_secs(60);
+const SELECTOR_CACHE_TIME: Duration = Duration::from_secs(60);
