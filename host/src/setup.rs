@@ -44,10 +44,10 @@ pub struct MachineArguments {
     /// Address or host name at which the other machines reach this one; the default port is 9000
     /// [default: detected]
     #[arg(long, value_name = "HOST:PORT", value_parser = address::parse)]
-    address: Option<address::Wanted>,
+    address: Option<address::AddressSpec>,
     /// Address to listen on, if a router forwards --address to it (NAT); :PORT means all interfaces
     #[arg(long, value_name = "HOST:PORT", value_parser = address::parse, requires = "address")]
-    listen: Option<address::Wanted>,
+    listen: Option<address::AddressSpec>,
     /// Directory for the node's data [default: /var/lib/coracle/node; ~/.local/state/coracle/node
     /// if not root]
     #[arg(long, value_name = "DIR")]

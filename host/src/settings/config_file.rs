@@ -76,8 +76,8 @@ impl ConfigFile {
 
     /// Whether a path leads to this machine's data directory.
     pub fn is_data_dir(&self, path: &Path) -> bool {
-        let place = |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
-        place(path).is_some_and(|it| Some(it) == place(&self.data_dir))
+        let resolve = |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
+        resolve(path).is_some_and(|it| Some(it) == resolve(&self.data_dir))
     }
 
     /// This machine.
@@ -233,7 +233,7 @@ fn list(addresses: impl Iterator<Item = String>) -> String {
 fn unknown_machine(name: &str, machines: &[Machine]) -> String {
     let names: Vec<&str> = machines.iter().map(|machine| machine.name.as_str()).collect();
     match suggest(name, names.iter().copied()) {
-        Some(meant) => format!("no machine is named `{name}`; did you mean `{meant}`?"),
+        Some(suggestion) => format!("no machine is named `{name}`; did you mean `{suggestion}`?"),
         None => format!("no machine is named `{name}`; the machines are {}", names.join(", ")),
     }
 }

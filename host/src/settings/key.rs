@@ -83,8 +83,12 @@ pub fn open(file: &Path) -> io::Result<Keyring> {
     }
     Keyring::open(file).map_err(|error| {
         let hint = ", or in a container pass --allow-readable-secrets";
-        let is_mode = error.kind() == io::ErrorKind::PermissionDenied && is_only_readable(file);
-        io::Error::new(error.kind(), format!("{error}{}", if is_mode { hint } else { "" }))
+        let is_world_readable =
+            error.kind() == io::ErrorKind::PermissionDenied && is_only_readable(file);
+        io::Error::new(
+            error.kind(),
+            format!("{error}{}", if is_world_readable { hint } else { "" }),
+        )
     })
 }
 

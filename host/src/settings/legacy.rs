@@ -1,4 +1,4 @@
-//! What only stored files may have.
+//! Readers for syntax that only stored files may have.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use fundu::{Config, Multiplier, Parser, TimeUnit, TimeUnitsLike};
 use toml::{Table, Value};
 
 /// The text of a TOML file that is UTF-8 except in its comments, which releases up to 0.1.3 read.
-pub fn with_odd_comments(bytes: &[u8]) -> Option<String> {
+pub fn with_non_utf8_comments(bytes: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(bytes);
     let content = text.parse::<Table>().ok()?.to_string();
     (!content.contains(char::REPLACEMENT_CHARACTER)).then(|| text.into_owned())

@@ -18,7 +18,7 @@ use crate::text::print::complain;
 /// The bytes that this process may use: the machine's memory, or less in a control group with a
 /// limit. `None` on systems other than Linux.
 pub fn available() -> Option<u64> {
-    // A process of 32 bits cannot count on more addresses than this.
+    // A 32-bit process cannot count on more address space than this.
     let addressable = if usize::BITS < 64 { 2 << 30 } else { u64::MAX };
     available_under(&os::system_root()?).map(|bytes| bytes.min(addressable))
 }
@@ -48,13 +48,13 @@ pub fn watch(member: Handle<Store>, memory: u64, own: u64) -> io::Result<()> {
     let watch = move || {
         loop {
             thread::sleep(INTERVAL);
-            let seen = member.begin_look(|node| {
+            let usage = member.begin_look(|node| {
                 let (raft, store) = (node.raft(), node.machine());
                 // Otherwise the state may be from before the limit was lowered.
                 let is_current = raft.condition() == Condition::Ready && raft.leader().is_some();
                 is_current.then(|| (store.capacity().bytes, store.len() as u64))
             });
-            match os::wait_for(seen) {
+            match os::wait_for(usage) {
                 Ok(Some((agreed, keys))) => check(agreed.max(own), keys),
                 Ok(None) => {}
                 // The member has ended.

@@ -21,7 +21,7 @@ impl Config {
     /// Names the file and the invalid line.
     pub fn read(path: &Path) -> io::Result<Self> {
         Self::parse(&files::read(path)?).map_err(|error| {
-            let Wrong { line, why } = error;
+            let SyntaxError { line, why } = error;
             io::Error::other(format!("{}:{line}: {why}", path.display()))
         })
     }
@@ -31,32 +31,32 @@ impl Config {
     /// # Errors
     /// If the node is not listed.
     pub fn split(mut self, number: NodeId) -> Result<(String, Vec<(NodeId, String)>), String> {
-        let place = self.0.iter().position(|(id, _)| *id == number);
-        let Some(place) = place else {
+        let position = self.0.iter().position(|(id, _)| *id == number);
+        let Some(position) = position else {
             let listed: Vec<String> = self.0.iter().map(|(id, _)| format!("node{id}")).collect();
             return Err(format!("it does not list node{number}, only {}", listed.join(", ")));
         };
-        let (_, address) = self.0.remove(place);
+        let (_, address) = self.0.remove(position);
         Ok((address, self.0))
     }
 
-    fn parse(text: &str) -> Result<Self, Wrong> {
+    fn parse(text: &str) -> Result<Self, SyntaxError> {
         let mut nodes: Vec<(NodeId, String)> = Vec::new();
         let unified = text.replace("\r\n", "\n").replace(WIDE_COLON, ":");
         for (line, text) in (1..).zip(unified.split(['\n', '\r'])) {
-            let text = bare(without_comment(text));
-            if text.is_empty() || is_frame(text) {
+            let text = unquote(without_comment(text));
+            if text.is_empty() || is_markup(text) {
                 continue;
             }
-            let (id, address) = node(text).map_err(|why| Wrong { line, why })?;
+            let (id, address) = node(text).map_err(|why| SyntaxError { line, why })?;
             if nodes.iter().any(|(other, _)| *other == id) {
-                return Err(Wrong { line, why: format!("node{id} is listed twice") });
+                return Err(SyntaxError { line, why: format!("node{id} is listed twice") });
             }
             nodes.push((id, address));
         }
         if nodes.is_empty() {
             let why = format!("it lists no node; {FORM}");
-            return Err(Wrong { line: text.lines().count().max(1), why });
+            return Err(SyntaxError { line: text.lines().count().max(1), why });
         }
         Ok(Self(nodes))
     }
@@ -75,13 +75,13 @@ pub fn parse_number(text: &str) -> Result<u32, String> {
 
 /// A syntax error and its line.
 #[derive(Debug, PartialEq, Eq)]
-struct Wrong {
+struct SyntaxError {
     line: usize,
     why: String,
 }
 
 /// Whether the line is an INI section, a YAML document marker or a Markdown fence.
-fn is_frame(line: &str) -> bool {
+fn is_markup(line: &str) -> bool {
     let is_section = line.starts_with('[') && line.ends_with(']');
     is_section || line == "---" || line.starts_with("```")
 }
@@ -102,18 +102,18 @@ fn node(text: &str) -> Result<(NodeId, String), String> {
     let text = text.trim_start_matches(QUOTES).trim_end_matches([',', ';']);
     let (node, rest) = text.split_at_checked(NODE.len()).ok_or(FORM)?;
     let rest = rest.trim_start();
-    let end = rest.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(rest.len());
+    let end = rest.find(|character: char| !character.is_ascii_digit()).unwrap_or(rest.len());
     let (digits, rest) = rest.split_at(end);
-    let is_parted = rest.is_empty()
+    let is_separated = rest.is_empty()
         || rest.starts_with([':', '='])
         || rest.starts_with(QUOTES)
         || rest.starts_with(is_space);
-    if !node.eq_ignore_ascii_case(NODE) || digits.is_empty() || !is_parted {
+    if !node.eq_ignore_ascii_case(NODE) || digits.is_empty() || !is_separated {
         return Err(FORM.to_owned());
     }
     let number = digits.parse().map_err(|_| format!("the number must not exceed {}", u32::MAX))?;
     let rest = rest.trim_prefix(QUOTES).trim_start_matches(is_space);
-    let mut address = bare(rest.trim_prefix([':', '='])).to_owned();
+    let mut address = unquote(rest.trim_prefix([':', '='])).to_owned();
     if let Some((host, port)) = address.rsplit_once(':') {
         address = format!("{host}:{}", port.trim_start_matches(is_space));
     }
@@ -137,15 +137,15 @@ fn checked_address(address: &str) -> Result<String, String> {
 }
 
 /// Strips surrounding spaces and one pair of quotes.
-fn bare(text: &str) -> &str {
+fn unquote(text: &str) -> &str {
     let text = text.trim_matches(is_space);
     let quoted = text.strip_circumfix(QUOTES, QUOTES);
     quoted.map_or(text, |text| text.trim_matches(is_space))
 }
 
 /// Includes the invisible characters that come with pasted text.
-fn is_space(letter: char) -> bool {
-    letter.is_whitespace() || ['\u{feff}', '\u{200b}'].contains(&letter)
+fn is_space(character: char) -> bool {
+    character.is_whitespace() || ['\u{feff}', '\u{200b}'].contains(&character)
 }
 
 const FORM: &str = "a line has the form node0: host:port";
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> Result<Vec<(u32, String)>, (usize, String)> {
-        let nodes = Config::parse(text).map_err(|Wrong { line, why }| (line, why))?;
+        let nodes = Config::parse(text).map_err(|SyntaxError { line, why }| (line, why))?;
         Ok(nodes.0.into_iter().map(|(id, address)| (id.0, address)).collect())
     }
 

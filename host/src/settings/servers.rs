@@ -39,7 +39,7 @@ impl ServersArguments {
 
     /// The option as text, for suggesting a command to run.
     pub fn repeated(&self) -> String {
-        self.servers.as_ref().map_or_default(|it| format!(" --servers {}", plain(it)))
+        self.servers.as_ref().map_or_default(|it| format!(" --servers {}", normalized(it)))
     }
 }
 
@@ -67,7 +67,7 @@ fn local_cluster() -> io::Result<Vec<Server<SocketAddr>>> {
     let servers = local_servers(PORTS);
     let addresses = servers.iter().map(|server| server.address);
     let mut statuses = key::session(&servers)?.statuses_at(addresses, LOCAL_LIMIT);
-    // The others can serve nobody.
+    // Nodes in any other condition cannot serve clients.
     statuses.retain(|(_, it)| matches!(it.condition, Condition::Ready | Condition::CatchingUp));
     statuses.sort_by_key(|(address, status)| (status.epoch.0, *address));
     let option = |nodes: &[(SocketAddr, Status)]| {
@@ -96,7 +96,7 @@ pub fn look_up_given(
     names: &str,
     resolve: impl FnOnce(&str) -> io::Result<Vec<Server<SocketAddr>>>,
 ) -> io::Result<Vec<Server<SocketAddr>>> {
-    let entries = plain(names);
+    let entries = normalized(names);
     // With a key and addresses, a command works even if the file is broken.
     let is_complete = key::keys().is_some() && entries.split(',').all(|entry| entry.contains(':'));
     let file = if is_complete { None } else { config_file::current()? };
@@ -122,9 +122,9 @@ pub fn look_up_given(
 /// # Errors
 /// If it is empty (as from an unset variable), malformed or unresolvable.
 pub fn look_up_one(origin: &str, name: &str) -> io::Result<SocketAddr> {
-    let why = match plain(name).split(',').count() {
-        _ if plain(name).is_empty() => "is empty: it must have the form HOST:PORT",
-        1 => return any_address(&plain(name)),
+    let why = match normalized(name).split(',').count() {
+        _ if normalized(name).is_empty() => "is empty: it must have the form HOST:PORT",
+        1 => return any_address(&normalized(name)),
         _ => "must be one address, HOST:PORT, and not several",
     };
     Err(Error::new(ErrorKind::InvalidInput, format!("{origin} {why}")))
@@ -136,18 +136,18 @@ pub fn limit(session: &mut Session, timeout: Option<Duration>) {
     if let Some(timeout) = timeout {
         session.limit(timeout);
     }
-    if timeout.is_none_or(|timeout| timeout <= USUAL_LIMIT) {
+    if timeout.is_none_or(|timeout| timeout <= DEFAULT_LIMIT) {
         session.limit_refusals(REFUSAL_LIMIT);
     }
 }
 
-/// Quotes the names as one shell word.
-fn plain(names: &str) -> String {
-    let is_between = |letter: char| letter.is_whitespace() || ",;\"'".contains(letter);
-    names.split(is_between).filter(|name| !name.is_empty()).collect::<Vec<_>>().join(",")
+/// Normalizes a list of names to one comma-separated word.
+fn normalized(names: &str) -> String {
+    let is_separator = |character: char| character.is_whitespace() || ",;\"'".contains(character);
+    names.split(is_separator).filter(|name| !name.is_empty()).collect::<Vec<_>>().join(",")
 }
 
-const USUAL_LIMIT: Duration = Duration::from_secs(5);
+const DEFAULT_LIMIT: Duration = Duration::from_secs(5);
 /// How long all ports may stay closed. A node that is just starting listens by then.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(1);
 /// How long a local port that is not known to be closed may take to answer.
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn names_can_be_typed_again() {
         for names in ["a:1, b:2", "a:1; b:2", "\"a:1 b:2\"", " a:1,b:2\n"] {
-            assert_eq!(plain(names), "a:1,b:2");
+            assert_eq!(normalized(names), "a:1,b:2");
         }
     }
 }

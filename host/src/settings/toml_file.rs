@@ -7,7 +7,7 @@ use std::{fs, io};
 
 use serde::de::DeserializeOwned;
 
-use super::legacy::with_odd_comments;
+use super::legacy::with_non_utf8_comments;
 use crate::system::files;
 
 /// Reads the text of a TOML file.
@@ -16,7 +16,7 @@ use crate::system::files;
 /// They name the file, and the first line that is not text.
 pub fn read(path: &Path) -> io::Result<String> {
     files::read(path).or_else(|error| match error.kind() {
-        io::ErrorKind::InvalidData => with_odd_comments(&fs::read(path)?).ok_or(error),
+        io::ErrorKind::InvalidData => with_non_utf8_comments(&fs::read(path)?).ok_or(error),
         _ => Err(error),
     })
 }
@@ -56,7 +56,7 @@ impl Source<'_> {
 /// The message for a key that is not one of `known`.
 pub fn unknown_key(key: &str, known: &[&str]) -> String {
     match suggest(key, known.iter().copied()) {
-        Some(meant) => format!("unknown key `{key}`; did you mean `{meant}`?"),
+        Some(suggestion) => format!("unknown key `{key}`; did you mean `{suggestion}`?"),
         None => format!("unknown key `{key}`; the keys here are {}", known.join(", ")),
     }
 }
@@ -66,7 +66,7 @@ pub fn suggest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
     let word = word.to_lowercase().replace('_', "-");
     let scored = known.into_iter().map(|it| (strsim::jaro_winkler(&word, &it.to_lowercase()), it));
     let best = scored.max_by(|one, other| one.0.total_cmp(&other.0));
-    best.filter(|(score, _)| *score >= MIN_SIMILARITY).map(|(_, meant)| meant)
+    best.filter(|(score, _)| *score >= MIN_SIMILARITY).map(|(_, suggestion)| suggestion)
 }
 
 /// The likely cause of a syntax error in this line, which the parser would describe misleadingly.
@@ -74,9 +74,12 @@ fn typing_mistake(line: &str) -> Option<String> {
     let code = line.split('#').next().unwrap_or_default();
     let is_invisible =
         |it: char| !it.is_ascii() && it.is_whitespace() || "\u{200b}\u{feff}".contains(it);
-    if let Some(odd) = code.chars().find(|it| is_invisible(*it)) {
-        let what = if odd == '\u{a0}' { "a no-break space" } else { "an unusual space" };
-        return Some(format!("the line has {what} (U+{:04X}): type it again", u32::from(odd)));
+    if let Some(character) = code.chars().find(|it| is_invisible(*it)) {
+        let what = if character == '\u{a0}' { "a no-break space" } else { "an unusual space" };
+        return Some(format!(
+            "the line has {what} (U+{:04X}): type it again",
+            u32::from(character)
+        ));
     }
     if code.contains(['\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}']) {
         return Some("the line has typographic quotes: use plain ones, \"like these\"".to_owned());

@@ -1,5 +1,5 @@
-//! Environment variables that stand for switches. Unlike a flag or a setting, one that an earlier
-//! release does not know does not keep it from starting.
+//! Environment variables that stand for switches. Unlike an unknown flag or setting, an unknown
+//! variable never keeps a program from starting.
 
 use std::ffi::OsString;
 use std::io;

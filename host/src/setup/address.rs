@@ -14,12 +14,12 @@ use crate::text::print::complain;
 
 /// The value of `--address` or `--listen`, of which either part may be missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wanted {
+pub struct AddressSpec {
     host: Option<String>,
     port: Option<u16>,
 }
 
-/// This machine's address, and a socket at the port that it leads to.
+/// This machine's address, and a socket bound to the local port behind it.
 #[derive(Debug)]
 pub struct Bound {
     /// As it is written in the configuration file.
@@ -49,20 +49,20 @@ impl Bound {
 }
 
 /// Parses `HOST:PORT`, `HOST` or `:PORT`.
-pub fn parse(text: &str) -> Result<Wanted, String> {
+pub fn parse(text: &str) -> Result<AddressSpec, String> {
     if let Ok(ip) = text.parse::<Ipv6Addr>() {
-        return Ok(Wanted { host: Some(format!("[{ip}]")), port: None });
+        return Ok(AddressSpec { host: Some(format!("[{ip}]")), port: None });
     }
     let whole = normalize(text).map_err(|error| error.to_string())?;
     let (host, port) = whole.rsplit_once(':').unwrap_or_default();
     let has_port = text.contains(&format!(":{port}")) && !text.trim_end().ends_with(']');
-    Ok(Wanted {
+    Ok(AddressSpec {
         host: Some(host.to_owned()).filter(|host| !host.is_empty()),
         port: port.parse().ok().filter(|_| has_port),
     })
 }
 
-impl Wanted {
+impl AddressSpec {
     /// Whether a host was given.
     pub const fn has_host(&self) -> bool {
         self.host.is_some()
@@ -92,7 +92,7 @@ impl Wanted {
     /// join. If a router lies in between, a public address outside this machine's networks is taken to be
     /// forwarded. Any other that it lacks is more likely mistyped.
     pub fn bind(&self, listen: Option<&Self>, server: Option<SocketAddr>) -> io::Result<Bound> {
-        let text = self.complete(PORT, || server.map_or_else(only, toward))?;
+        let text = self.complete(PORT, || server.map_or_else(choose_own, source_address_to))?;
         let address = listen_address(&text)?;
         let forwarded = |listen: &Self| {
             bind(&text, Some(&listen.complete(address.port(), || Ok(wildcard(address)))?), server)
@@ -132,10 +132,10 @@ impl Wanted {
 /// Binds the address of a machine that is set up.
 pub fn bind_own(file: &ConfigFile, own: &Machine) -> io::Result<Bound> {
     let address = listen_address(&own.address)?;
-    // Its node listens on all interfaces too, if its name means a loopback address here.
-    let everywhere = misleads(&own.address, address)
+    // Its node also listens on all interfaces if its name resolves to a loopback address here.
+    let all_interfaces = misleads(&own.address, address)
         .map(|_| SocketAddr::new(wildcard(address), address.port()).to_string());
-    open(&own.address, address, file.option("listen").or(everywhere.as_deref()))
+    open(&own.address, address, file.option("listen").or(all_interfaces.as_deref()))
 }
 
 /// Binds an address, or `listen` in its place, to show that it is this machine's and free. `server` is one
@@ -147,8 +147,8 @@ pub fn bind(text: &str, listen: Option<&str>, server: Option<SocketAddr>) -> io:
             let why = format!("{why}; correct /etc/hosts, or {}", alternatives());
             return Err(io::Error::new(ErrorKind::InvalidInput, why));
         };
-        let everywhere = SocketAddr::new(wildcard(address), address.port()).to_string();
-        let bound = open(text, real, listen.or(Some(&everywhere)))?;
+        let all_interfaces = SocketAddr::new(wildcard(address), address.port()).to_string();
+        let bound = open(text, real, listen.or(Some(&all_interfaces)))?;
         return Ok(Bound { listen: listen.map(str::to_owned), ..bound });
     }
     if address.ip().is_unspecified() || address.ip().is_multicast() {
@@ -158,22 +158,23 @@ pub fn bind(text: &str, listen: Option<&str>, server: Option<SocketAddr>) -> io:
     open(text, address, listen)
 }
 
-/// What other machines find under the name that Debian maps to a loopback address here, if that is clear.
+/// The address that other machines resolve for a name that Debian maps to loopback here, if that is
+/// unambiguous.
 fn real_address(
     found: SocketAddr,
     listen: Option<&str>,
     server: Option<SocketAddr>,
 ) -> io::Result<Option<SocketAddr>> {
     let local = listen.map(listen_address).transpose()?;
-    // The node widens no other address, and another port means NAT.
-    if found.ip() != OWN_NAME || local.is_some_and(|it| it.port() != found.port()) {
+    // The node widens no other address to all interfaces, and another port means NAT.
+    if found.ip() != DEBIAN_HOST_IP || local.is_some_and(|it| it.port() != found.port()) {
         return Ok(None);
     }
-    let given = local.map(|it| it.ip()).filter(|ip| !ip.is_unspecified() && *ip != OWN_NAME);
+    let given = local.map(|it| it.ip()).filter(|ip| !ip.is_unspecified() && *ip != DEBIAN_HOST_IP);
     let ip = match (given, server) {
         (Some(ip), _) => Some(ip),
-        (None, Some(server)) => Some(toward(server)?),
-        (None, None) => match offered()?.as_slice() {
+        (None, Some(server)) => Some(source_address_to(server)?),
+        (None, None) => match reachable_addresses()?.as_slice() {
             [(_, only)] => Some(*only),
             _ => None,
         },
@@ -183,19 +184,20 @@ fn real_address(
 
 /// Whether this is a name that Debian maps to a loopback address here.
 pub fn is_own_name(text: &str) -> bool {
-    listen_address(text).is_ok_and(|it| it.ip() == OWN_NAME && misleads(text, it).is_some())
+    listen_address(text).is_ok_and(|it| it.ip() == DEBIAN_HOST_IP && misleads(text, it).is_some())
 }
 
-/// Where others may reach this machine if its name does not tell, as on Debian. Otherwise none.
-pub fn stand_ins(file: &ConfigFile) -> io::Result<Vec<SocketAddr>> {
+/// The addresses at which others may reach this machine if its name resolves to loopback, as on
+/// Debian. Otherwise none.
+pub fn fallback_addresses(file: &ConfigFile) -> io::Result<Vec<SocketAddr>> {
     let Some(own) = file.own().filter(|own| is_own_name(&own.address)) else {
         return Ok(Vec::new());
     };
     let local = listen_address(file.option("listen").unwrap_or(&own.address))?;
-    if !local.ip().is_unspecified() && local.ip() != OWN_NAME {
+    if !local.ip().is_unspecified() && local.ip() != DEBIAN_HOST_IP {
         return Ok(vec![local]);
     }
-    let all = offered()?.into_iter().filter(|(_, ip)| ip.is_ipv4());
+    let all = reachable_addresses()?.into_iter().filter(|(_, ip)| ip.is_ipv4());
     Ok(all.map(|(_, ip)| SocketAddr::new(ip, local.port())).collect())
 }
 
@@ -236,7 +238,7 @@ fn is_private(ip: IpAddr) -> bool {
 }
 
 /// This machine's address on the route to another. Nothing is sent.
-fn toward(other: SocketAddr) -> io::Result<IpAddr> {
+fn source_address_to(other: SocketAddr) -> io::Result<IpAddr> {
     let socket = UdpSocket::bind((wildcard(other), 0))?;
     socket.connect(other)?;
     Ok(socket.local_addr()?.ip())
@@ -255,8 +257,8 @@ pub fn is_remote(other: SocketAddr) -> bool {
 
 /// This machine's only address. Among several, the operator chooses: the default route often leads
 /// to a public network, and the cluster to a private one.
-fn only() -> io::Result<IpAddr> {
-    let all = offered()?;
+fn choose_own() -> io::Result<IpAddr> {
+    let all = reachable_addresses()?;
     match all.as_slice() {
         [] => Err(io::Error::other("this machine has no network address; pass --address HOST")),
         [(_, only)] => Ok(*only),
@@ -283,7 +285,7 @@ fn ask(all: &[(String, IpAddr)]) -> io::Result<IpAddr> {
 }
 
 fn alternatives() -> String {
-    match offered() {
+    match reachable_addresses() {
         Ok(all) if !all.is_empty() => choices(&all),
         Ok(_) | Err(_) => "pass --address with an address of this machine".to_owned(),
     }
@@ -295,11 +297,11 @@ fn choices(all: &[(String, IpAddr)]) -> String {
     format!("pass --address with {}", all.join(" or "))
 }
 
-fn offered() -> io::Result<Vec<(String, IpAddr)>> {
+fn reachable_addresses() -> io::Result<Vec<(String, IpAddr)>> {
     Ok(candidates(interfaces()?.into_iter().map(|it| (it.name, it.ip)).collect()))
 }
 
-/// The addresses that other machines may reach: those of IPv4, or else those of IPv6.
+/// The addresses that other machines may reach: the IPv4 ones, or else the IPv6 ones.
 fn candidates(mut all: Vec<(String, IpAddr)>) -> Vec<(String, IpAddr)> {
     all.retain(|(interface, ip)| {
         let is_link_local = match ip {
@@ -338,8 +340,8 @@ impl Interface {
 fn interfaces() -> io::Result<Vec<Interface>> {
     use nix::net::if_::InterfaceFlags;
     let ip = |address: nix::sys::socket::SockaddrStorage| {
-        let older = address.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
-        older.or_else(|| address.as_sockaddr_in6().map(|it| it.ip().into()))
+        let ipv4 = address.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
+        ipv4.or_else(|| address.as_sockaddr_in6().map(|it| it.ip().into()))
     };
     let all = nix::ifaddrs::getifaddrs()?.filter_map(|it| {
         let address = it.address.filter(|_| it.flags.contains(InterfaceFlags::IFF_RUNNING))?;
@@ -355,7 +357,7 @@ fn interfaces() -> io::Result<Vec<Interface>> {
 
 const PORT: u16 = 9000;
 /// What Debian maps a machine's own name to. A node with such a name listens on all interfaces.
-const OWN_NAME: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 1));
+const DEBIAN_HOST_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 1));
 /// Interfaces that lead only to this machine's containers and virtual machines.
 const LOCAL_BRIDGES: [&str; 7] = ["docker", "podman", "virbr", "lxcbr", "lxdbr", "incusbr", "cni"];
 
@@ -374,7 +376,11 @@ mod tests {
             ("[fd00::1]", Some("[fd00::1]"), None),
             ("[fd00::1]:7", Some("[fd00::1]"), Some(7)),
         ] {
-            assert_eq!(parse(text), Ok(Wanted { host: host.map(str::to_owned), port }), "{text}");
+            assert_eq!(
+                parse(text),
+                Ok(AddressSpec { host: host.map(str::to_owned), port }),
+                "{text}"
+            );
         }
         for wrong in ["", "9000", "10.0.0.1/24", "a:0"] {
             assert!(parse(wrong).is_err(), "{wrong}");
@@ -383,15 +389,18 @@ mod tests {
 
     #[test]
     fn only_addresses_that_other_machines_may_reach_are_offered() {
-        let offered = |all: &[(&str, &str)]| {
+        let reachable_addresses = |all: &[(&str, &str)]| {
             let all = all.iter().map(|(name, ip)| ((*name).to_owned(), ip.parse().unwrap()));
             choices(&candidates(all.collect()))
         };
         let useless = [("lo", "127.0.0.1"), ("docker0", "172.17.0.1"), ("eth0", "fe80::1")];
-        let newer = [&useless[..], &[("eth0", "fd00::1"), ("eth1", "169.254.0.1")]].concat();
-        assert_eq!(offered(&newer), "pass --address with fd00::1 (eth0)");
-        let both = [&newer[..], &[("eth0", "10.0.0.1"), ("br0", "10.1.0.1")]].concat();
-        assert_eq!(offered(&both), "pass --address with 10.0.0.1 (eth0) or 10.1.0.1 (br0)");
+        let ipv6_only = [&useless[..], &[("eth0", "fd00::1"), ("eth1", "169.254.0.1")]].concat();
+        assert_eq!(reachable_addresses(&ipv6_only), "pass --address with fd00::1 (eth0)");
+        let both = [&ipv6_only[..], &[("eth0", "10.0.0.1"), ("br0", "10.1.0.1")]].concat();
+        assert_eq!(
+            reachable_addresses(&both),
+            "pass --address with 10.0.0.1 (eth0) or 10.1.0.1 (br0)"
+        );
     }
 
     #[test]

@@ -17,7 +17,7 @@ use crate::settings::machines::cache;
 use crate::system::files::{self, Owner, named};
 use crate::text::print::complain;
 
-/// How far a node had come.
+/// How far a node's log reaches.
 #[derive(Clone, Copy)]
 pub struct Position {
     pub epoch: Epoch,
@@ -34,7 +34,7 @@ impl From<&Status> for Position {
 }
 
 impl Position {
-    /// That of this machine's node, from its status if it runs. `None` if it is blank.
+    /// The position of this machine's node, from its status if it runs. `None` if it is blank.
     pub fn of_own(status: Option<&Status>, directory: &Path) -> Result<Option<Self>, DiskError> {
         match status {
             Some(status) => Ok((status.epoch != Epoch(0)).then(|| status.into())),
@@ -158,17 +158,17 @@ impl<'a> Locked<'a> {
     fn move_data(&self) -> io::Result<()> {
         let mut names = names_in(self.path)?;
         let has_data = names.iter().any(|name| is_data(name));
-        names.retain(|name| is_data(name) || has_data && BELONGINGS.contains(&name.as_str()));
+        names.retain(|name| is_data(name) || has_data && METADATA_FILES.contains(&name.as_str()));
         let unfinished = self.path.join(UNFINISHED);
         let is_blank = !unfinished.exists() && !holds_data(self.path)?;
-        // With a state of its own, the directory holds later data.
+        // If both have a state file, the directory holds newer data than the interrupted move.
         if unfinished.join(STATE).exists() && self.path.join(STATE).exists() {
             self.finish(&unfinished)?;
         }
         if has_data {
             files::make_directory(&unfinished, 0o750)?;
         }
-        // No node starts from the rest without its state.
+        // Move the state first, since no node starts without it.
         names.sort_by_key(|name| name != STATE);
         for name in names {
             let path = self.path.join(&name);
@@ -184,7 +184,7 @@ impl<'a> Locked<'a> {
 
     fn finish(&self, unfinished: &Path) -> io::Result<()> {
         let aside = self.rename_numbered(unfinished, OLD)?;
-        // Whoever puts the data back has given its successor up.
+        // An operator who restores this data has abandoned its successor.
         if let Err(why) = forget_stop(&aside) {
             complain(format_args!("warning: the old data may need `coracle resume`: {why}"));
         }
@@ -217,9 +217,9 @@ pub fn explain(error: DiskError) -> io::Error {
 
 /// Marks a cluster of `init --from-config` whose machines are not registered yet.
 pub const FORMING: &str = ".forming";
-/// The hidden files that describe the data. Earlier versions wrote the last.
-const BELONGINGS: [&str; 3] = [cache::NAME, FORMING, ".ancestors"];
-/// Apart from [`OLD`], so that nobody looks for data there.
+/// The hidden files that describe the data. The last exists only in older directories.
+const METADATA_FILES: [&str; 3] = [cache::NAME, FORMING, ".ancestors"];
+/// Distinct from [`OLD`], so that nobody looks for data there.
 const BLANK: &str = ".blank";
 const OLD: &str = ".old";
 const UNFINISHED: &str = ".old.partial";

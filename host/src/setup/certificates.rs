@@ -24,17 +24,17 @@ pub struct CertificatesArguments {
     directory: PathBuf,
     /// Write NAME.crt and NAME.key for a server that clients reach at these names or addresses
     #[arg(long, value_name = "NAME=HOST,...", group = "holders", value_parser = parse_server)]
-    server: Vec<Holder>,
+    server: Vec<Subject>,
     /// Write NAME.crt and NAME.key for a client
     #[arg(long, value_name = "NAME", group = "holders", value_parser = parse_client)]
-    client: Vec<Holder>,
+    client: Vec<Subject>,
     /// How many days the certificates are valid. Use 800 for a server with clients on macOS or iOS
     #[arg(long, default_value_t = 1825, value_parser = clap::value_parser!(u32).range(1..=3650))]
     days: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Holder {
+struct Subject {
     name: String,
     /// Empty for a client.
     hosts: Vec<String>,
@@ -47,7 +47,7 @@ struct Holder {
 pub fn run(arguments: &CertificatesArguments) -> io::Result<()> {
     let CertificatesArguments { directory, server, client, days } = arguments;
     let mut names = BTreeSet::new();
-    if let Some(Holder { name, .. }) =
+    if let Some(Subject { name, .. }) =
         server.iter().chain(client).find(|it| !names.insert(&it.name))
     {
         return Err(io::Error::other(format!("{name} is named twice: give each its own name")));
@@ -55,7 +55,7 @@ pub fn run(arguments: &CertificatesArguments) -> io::Result<()> {
     names.iter().try_for_each(|name| check_own(directory, name))?;
     let now = SystemTime::UNIX_EPOCH.elapsed().map_err(io::Error::other)?;
     let issuer = authority(directory, now, *days)?;
-    for Holder { name, hosts } in server.iter().chain(client) {
+    for Subject { name, hosts } in server.iter().chain(client) {
         let mut parameters = parameters(name, hosts, now, *days)?;
         parameters.use_authority_key_identifier_extension = true;
         parameters.is_ca = IsCa::ExplicitNoCa;
@@ -75,7 +75,7 @@ pub fn run(arguments: &CertificatesArguments) -> io::Result<()> {
 /// Refuses to replace files that this command has not written.
 fn check_own(directory: &Path, name: &str) -> io::Result<()> {
     let [certificate, key] =
-        ["crt", "key"].map(|ending| directory.join(format!("{name}.{ending}")));
+        ["crt", "key"].map(|extension| directory.join(format!("{name}.{extension}")));
     let read = |path: &Path| match files::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         text => text.map(Some),
@@ -117,12 +117,12 @@ fn authority(directory: &Path, now: Duration, days: u32) -> io::Result<Issuer<'s
     };
     let refuse = |why: &str| files::named(&path)(io::Error::other(why));
     let key = KeyPair::from_pem(&files::read(&key_path)?).ok();
-    let Some((end, key)) = key.and_then(|key| Some((own_end(&text, &key)?, key))) else {
+    let Some((expiry, key)) = key.and_then(|key| Some((own_expiry(&text, &key)?, key))) else {
         return Err(refuse(
             "this command did not create it with that ca.key: use another directory",
         ));
     };
-    if end < now + days * DAY {
+    if expiry < now + days * DAY {
         return Err(refuse("it would expire first: lower --days, or use another directory"));
     }
     Ok(Issuer::new(parameters, key))
@@ -134,7 +134,7 @@ fn new_key() -> io::Result<KeyPair> {
 }
 
 /// When an authority expires, if it has our name and this key.
-fn own_end(pem: &str, key: &KeyPair) -> Option<Duration> {
+fn own_expiry(pem: &str, key: &KeyPair) -> Option<Duration> {
     let certificate = parse(pem)?;
     let fields = certificate.tbs_certificate();
     let is_own = fields.subject().to_string() == format!("CN={AUTHORITY_NAME}")
@@ -165,35 +165,36 @@ fn parameters(
 
 fn write(directory: &Path, name: &str, certificate: &str, key: &KeyPair) -> io::Result<()> {
     // The certificate shows that both are ours, so it goes first.
-    for (ending, text, mode) in [("crt", certificate, 0o644), ("key", &*key.serialize_pem(), 0o600)]
+    for (extension, text, mode) in
+        [("crt", certificate, 0o644), ("key", &*key.serialize_pem(), 0o600)]
     {
-        let path = directory.join(format!("{name}.{ending}"));
+        let path = directory.join(format!("{name}.{extension}"));
         // A node that runs as another user must still be able to read a renewed key.
         let owner = path.metadata().ok().as_ref().and_then(files::Owner::of);
         files::replace(&path, text, mode, owner)?;
     }
-    // A reader that is gone must not leave the rest unissued.
-    let _gone = writeln!(io::stdout(), "{0}.key\n{0}.crt", directory.join(name).display());
+    // A closed output must not leave the remaining certificates unissued.
+    let _printed = writeln!(io::stdout(), "{0}.key\n{0}.crt", directory.join(name).display());
     Ok(())
 }
 
-fn parse_server(text: &str) -> Result<Holder, String> {
+fn parse_server(text: &str) -> Result<Subject, String> {
     let (name, hosts) = text.split_once('=').ok_or("it must be NAME=HOST, such as a=10.0.0.1")?;
     let is_host =
         |host: &str| host.parse::<IpAddr>().is_ok() || is_dns_name(host.trim_prefix("*."));
     if let Some(host) = hosts.split(',').find(|host| !is_host(host)) {
         return Err(format!("{host:?} is neither a host name nor an address without a port"));
     }
-    Ok(Holder { hosts: hosts.split(',').map(str::to_owned).collect(), ..parse_client(name)? })
+    Ok(Subject { hosts: hosts.split(',').map(str::to_owned).collect(), ..parse_client(name)? })
 }
 
-fn parse_client(name: &str) -> Result<Holder, String> {
+fn parse_client(name: &str) -> Result<Subject, String> {
     if !is_word(name) || name.len() > 64 || name.eq_ignore_ascii_case("ca") {
         return Err(
             "a name has up to 64 letters, digits, dots and dashes, and is not ca".to_owned()
         );
     }
-    Ok(Holder { name: name.to_owned(), hosts: Vec::new() })
+    Ok(Subject { name: name.to_owned(), hosts: Vec::new() })
 }
 
 /// The last label is never a number, so a mistyped address is not taken for a name.

@@ -83,7 +83,7 @@ fn check_unit(unit: &str) -> io::Result<()> {
     }
     node.args(&launch.words[program + 1..]).arg("--check").envs(&launch.environment);
     node.current_dir(&launch.directory);
-    let ended = match &launch.user {
+    let output = match &launch.user {
         #[cfg(linux)]
         Some(name) if platform::is_root() => match crate::system::accounts::find_user(name)? {
             Some(user) => {
@@ -95,11 +95,10 @@ fn check_unit(unit: &str) -> io::Result<()> {
         },
         _ => node.output(),
     }?;
-    let said = String::from_utf8_lossy(&ended.stderr);
-    ended
-        .status
-        .success()
-        .ok_or_else(|| io::Error::other(format!("its node would not start:\n{}", said.trim_end())))
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    output.status.success().ok_or_else(|| {
+        io::Error::other(format!("its node would not start:\n{}", stderr.trim_end()))
+    })
 }
 
 /// Validates a file and its key, and returns a summary.
@@ -209,7 +208,7 @@ fn check_node(file: &ConfigFile) -> io::Result<Vec<String>> {
             None => variables::own(name),
         };
         node.read_variables(&variables)?;
-        // The process ends soon.
+        // Leaking is harmless, since the process ends soon.
         node.file = Some(Box::leak(Box::new(file.clone())));
         let named = variables(key::VARIABLE).filter(|it| !it.is_empty()).map(PathBuf::from);
         file.key_file.clone().or(named).as_deref().map_or(Ok(()), key::load_default)?;

@@ -71,7 +71,7 @@ impl Founder<'_> {
     /// Makes sure that a node with data runs.
     fn resume(&self, arguments: &MachineArguments, is_answering: bool) -> io::Result<()> {
         let Self { site, file, own, .. } = *self;
-        complain(ALREADY);
+        complain(ALREADY_A_MEMBER);
         let starts_unit = site.systemd.is_some() && !arguments.no_start;
         if self.is_unfinished()? && !starts_unit && !is_answering {
             self.register_alone(address::bind_own(file, own)?, false)?;
@@ -109,11 +109,11 @@ impl Founder<'_> {
 
     /// Returns once a cluster exists, which this machine may have formed, and says whether its node runs.
     fn await_cluster(&self, timeout: Duration) -> io::Result<bool> {
-        let (begun, mut blank_since, mut told) = (Instant::now(), None, String::new());
+        let (started, mut blank_since, mut reported) = (Instant::now(), None, String::new());
         loop {
             let survey = Surveyor::of_listed(self.file).ask()?;
             if self.holds_data()? {
-                complain(ALREADY);
+                complain(ALREADY_A_MEMBER);
                 return Ok(survey.own.is_some());
             }
             if let Some(server) = survey.server() {
@@ -129,7 +129,7 @@ impl Founder<'_> {
             }
             blank_since =
                 survey.are_others_blank().then(|| blank_since.unwrap_or_else(Instant::now));
-            let is_late = begun.elapsed() >= timeout;
+            let is_late = started.elapsed() >= timeout;
             let is_turn =
                 blank_since.is_some_and(|since| is_late || since.elapsed() >= self.delay());
             if is_turn && !self.own.witness {
@@ -142,9 +142,9 @@ impl Founder<'_> {
             if is_late {
                 return Err(unformed(&survey));
             }
-            if state != told {
+            if state != reported {
                 complain(format_args!("Waiting for a cluster: {state}."));
-                told = state;
+                reported = state;
             }
             thread::sleep(PAUSE);
         }
@@ -169,7 +169,7 @@ impl Founder<'_> {
         )))
     }
 
-    /// How long this server lets those with lower ids go first. Two at once would only stop each other.
+    /// How long this server lets those with lower ids go first. Two at once would block each other.
     fn delay(&self) -> Duration {
         let earlier = self.file.listed.iter().filter(|it| !it.witness && it.id < self.own.id);
         earlier.map(|_| HEAD_START).sum()
@@ -190,16 +190,16 @@ impl Founder<'_> {
         let surveyor = Surveyor::of_listed(file);
         let survey = if force { surveyor.ask()? } else { surveyor.listen(&bound.socket)? };
         // A listed server may have formed the cluster meanwhile.
-        let is_stranger = |other: &&Finding| {
+        let is_foreign = |other: &&Finding| {
             let is_listed = file.listed.contains(&other.machine);
             other.verdict == Verdict::UnknownKey || other.holds_data() && !is_listed
         };
-        if let Some(stranger) = survey.others.iter().find(is_stranger) {
+        if let Some(foreign) = survey.others.iter().find(is_foreign) {
             return Err(io::Error::other(format!(
                 "{} sends to this address, so this machine seems to belong to a cluster; nothing was \
                  changed. To go back into it, list one of its servers under [machines]. To create a second \
                  cluster, pass --force",
-                stranger.machine.address
+                foreign.machine.address
             )));
         }
         if self.holds_data()? || !survey.are_others_blank() {
@@ -274,9 +274,9 @@ fn register(client: &mut Client, machines: &[Machine]) -> io::Result<()> {
     }
 }
 
-/// The fewest machines of which this command forms a cluster.
+/// The minimum number of machines from which this command forms a cluster.
 pub const MIN_MACHINES: usize = 3;
-const ALREADY: &str = "This machine already belongs to a cluster.";
+const ALREADY_A_MEMBER: &str = "This machine already belongs to a cluster.";
 /// Enough for another server to finish a survey and to stop its node.
 const HEAD_START: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(500);

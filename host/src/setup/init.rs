@@ -74,7 +74,7 @@ pub fn run(arguments: &InitArguments) -> io::Result<()> {
         return from_config::run(&site, &arguments.machine, arguments.force);
     }
     let file = if let Some(file) = site.existing()? {
-        check_again(arguments, &file)?;
+        check_repeat(arguments, &file)?;
         own_node::resume(&site, &file, &arguments.machine, Restart::IfBlank)?;
         file
     } else {
@@ -89,7 +89,7 @@ pub fn run(arguments: &InitArguments) -> io::Result<()> {
     Invitation::of(&file, keys.as_ref())?.show()
 }
 
-fn check_again(arguments: &InitArguments, file: &ConfigFile) -> io::Result<()> {
+fn check_repeat(arguments: &InitArguments, file: &ConfigFile) -> io::Result<()> {
     let own = arguments.machine.check_same(file)?;
     let profile = file.option("profile").unwrap_or("lan");
     if arguments.profile.is_some_and(|wanted| wanted.to_string() != profile) {
@@ -112,7 +112,8 @@ fn check_again(arguments: &InitArguments, file: &ConfigFile) -> io::Result<()> {
 fn create(arguments: &InitArguments, site: &Site) -> io::Result<ConfigFile> {
     site.check_unused()?;
     let (name, data_dir) = (arguments.machine.name()?, site.data_dir(&arguments.machine)?);
-    // It shows that the data is from an interrupted attempt, which no other machine has seen.
+    // This file shows that the data is from an interrupted attempt, which no other machine has
+    // seen.
     let pending = site.path.with_added_extension("init");
     let is_resumed = match ConfigFile::read(&pending) {
         Err(error) if error.kind() == ErrorKind::NotFound => false,
@@ -184,7 +185,7 @@ pub(super) fn run_alone(
     let node = if is_first_start { node.first_start() } else { node };
     let mut steps = os::open_member(node, bound.socket, None::<SharedFaults>)?;
     let mut client = Client::new(os::session(&[server(from_here(listen))], keys)?);
-    client.session().limit(FORMING);
+    client.session().limit(FORMING_LIMIT);
     let member = steps.handle();
     let preparing = threads::spawn("client", move || {
         let prepared = prepare(&mut client);
@@ -204,4 +205,4 @@ fn prepare_store(client: &mut Client, machines: Vec<Machine>) -> io::Result<()> 
     registry.write(client).map(drop)
 }
 
-const FORMING: Duration = Duration::from_secs(30);
+const FORMING_LIMIT: Duration = Duration::from_secs(30);

@@ -60,7 +60,7 @@ fn register_names(file: &ConfigFile) -> io::Result<()> {
     }
 }
 
-/// The epochs by which an old machine can tell its successor from a stranger.
+/// The epochs by which an old machine can tell its cluster's successor from an unrelated cluster.
 fn ancestors(file: &ConfigFile) -> io::Result<Vec<Epoch>> {
     let error = match Lineage::read(&file.data_dir) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => error,
@@ -68,8 +68,8 @@ fn ancestors(file: &ConfigFile) -> io::Result<Vec<Epoch>> {
     };
     // The node's group has the key, but cannot read its files.
     let surveyor = Surveyor::of_cluster(file, &[])?;
-    let told = surveyor.own_address().map(|own| surveyor.ancestors_at(own)).transpose()?;
-    Ok(told.flatten().unwrap_or_else(|| {
+    let answer = surveyor.own_address().map(|own| surveyor.ancestors_at(own)).transpose()?;
+    Ok(answer.flatten().unwrap_or_else(|| {
         complain(format_args!("warning: old machines may refuse this invitation: {error}"));
         Vec::new()
     }))
@@ -87,7 +87,7 @@ impl Invitation {
         let members = cache::read(&file.data_dir).unwrap_or_default();
         let is_unlisted = |own: &Machine| !own.witness && members.iter().all(|it| it.id != own.id);
         let mut servers = if file.own().is_some_and(is_unlisted) {
-            address::stand_ins(file)?
+            address::fallback_addresses(file)?
         } else {
             Vec::new()
         };
@@ -145,10 +145,10 @@ impl Invitation {
         let mut text = String::new();
         loop {
             let mut line = String::new();
-            let is_over = os::stdin().read_line(&mut line)? == 0
+            let is_finished = os::stdin().read_line(&mut line)? == 0
                 || line.trim().is_empty() && !text.trim().is_empty();
             text.push_str(&line);
-            if is_over
+            if is_finished
                 || !matches!(Self::decode(&text), Err(DecodeError::Missing | DecodeError::Damaged))
             {
                 writeln!(os::stderr())?;

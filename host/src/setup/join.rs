@@ -73,7 +73,12 @@ impl JoinArguments {
 pub fn run(arguments: &JoinArguments) -> io::Result<()> {
     let site = Site::open()?;
     let Some(file) = site.existing()? else {
-        return unit::start(&site, &first(arguments, &site)?, &arguments.machine, Restart::IfBlank);
+        return unit::start(
+            &site,
+            &first_join(arguments, &site)?,
+            &arguments.machine,
+            Restart::IfBlank,
+        );
     };
     let change = again::run(arguments, &site, &file)?;
     // The machine may have another id now.
@@ -83,7 +88,7 @@ pub fn run(arguments: &JoinArguments) -> io::Result<()> {
     if change == Changed::Cluster { unit::restart_agents(&site) } else { Ok(()) }
 }
 
-fn first(arguments: &JoinArguments, site: &Site) -> io::Result<ConfigFile> {
+fn first_join(arguments: &JoinArguments, site: &Site) -> io::Result<ConfigFile> {
     site.check_unused()?;
     let (name, data_dir) = (arguments.machine.name()?, site.data_dir(&arguments.machine)?);
     aside::check_blank(&data_dir)?;
@@ -92,7 +97,7 @@ fn first(arguments: &JoinArguments, site: &Site) -> io::Result<ConfigFile> {
     })?;
     let mut client = connect(arguments, &invitation.servers, &invitation)?;
     let Enrolled { own, others: mut machines, mut options } =
-        enrol(arguments, &name, &invitation, &mut client)?;
+        enroll(arguments, &name, &invitation, &mut client)?;
     options.extend(invitation.options.iter().cloned());
     if !own.witness {
         let (capacity, keys) = store_limits(&mut client)?;
@@ -117,12 +122,12 @@ fn first(arguments: &JoinArguments, site: &Site) -> io::Result<ConfigFile> {
     Ok(draft.file)
 }
 
-/// Drops a host name that does not lead from here to the member's address.
+/// Drops a host name that does not resolve to the member's address here.
 fn forget_misleading_name(machine: &mut Machine) {
-    let leads_there = |typed: &String| {
+    let resolves_to_it = |typed: &String| {
         machine.address.parse().is_ok_and(|at| address_like(typed, at).is_ok_and(|it| it == at))
     };
-    machine.typed = machine.typed.take().filter(leads_there);
+    machine.typed = machine.typed.take().filter(resolves_to_it);
 }
 
 /// The store limits for a new server, and the number of keys in the store.
@@ -166,7 +171,7 @@ struct Enrolled {
 }
 
 /// Gets this machine an id and registers its name.
-fn enrol(
+fn enroll(
     arguments: &JoinArguments,
     name: &str,
     invitation: &Invitation,
@@ -177,18 +182,18 @@ fn enrol(
         let bound = choose_address(arguments, name, &members, client)?;
         let (mut own, options) =
             (bound.machine(name.to_owned(), 0, arguments.witness), bound.options());
-        // A closed port shows at once that no rival runs at this address.
+        // A closed port shows at once that no conflicting node runs at this address.
         drop(bound);
-        let rivals;
-        (own.id, rivals) = admit(&own, &registry.machines, &members)?;
-        for rival in &rivals {
-            check_gone(rival, &own, &members, invitation, arguments.replace)?;
+        let conflicts;
+        (own.id, conflicts) = admit(&own, &registry.machines, &members)?;
+        for conflict in &conflicts {
+            check_gone(conflict, &own, &members, invitation, arguments.replace)?;
         }
-        for rival in rivals.iter().filter(|rival| members.contains(rival)) {
-            remove(client, rival)?;
+        for conflict in conflicts.iter().filter(|conflict| members.contains(conflict)) {
+            remove(client, conflict)?;
         }
         let is_other =
-            |it: &Machine| it.id != own.id && rivals.iter().all(|rival| rival.id != it.id);
+            |it: &Machine| it.id != own.id && conflicts.iter().all(|conflict| conflict.id != it.id);
         registry.machines.retain(|it| is_other(it) && it.name != name);
         registry.machines.push(own.as_typed());
         if registry.write(client)? {
@@ -199,7 +204,8 @@ fn enrol(
     Err(io::Error::other("other machines kept joining at the same time: try again"))
 }
 
-/// The address that was given, or else the one that this name had, or else that toward the cluster.
+/// The address that was given, or else this name's previous one, or else the source address towards
+/// the cluster.
 fn choose_address(
     arguments: &JoinArguments,
     name: &str,
@@ -207,10 +213,11 @@ fn choose_address(
     client: &mut Client,
 ) -> io::Result<Bound> {
     let wanted = arguments.machine.address.clone().unwrap_or_default();
-    let namesakes =
+    let same_name =
         members.iter().filter(|it| it.name == name && arguments.machine.listen.is_none());
-    let earlier = namesakes.flat_map(|it| it.typed.iter().chain([&it.address]));
-    // Debian's own name needs all interfaces, and the machine may have listened on only one.
+    let earlier = same_name.flat_map(|it| it.typed.iter().chain([&it.address]));
+    // A name that Debian maps to loopback needs all interfaces, and the machine may have listened
+    // on only one.
     let earlier = earlier.filter(|it| wanted.has_host() || !address::is_own_name(it));
     let other = client.session().servers().first().map(|server| server.address);
     if let Some(bound) =
@@ -245,7 +252,7 @@ fn admit(
     if let Some(earlier) = members.iter().find(is_wiped) {
         return Ok((earlier.id, Vec::new()));
     }
-    let rivals = members.iter().filter(|it| it.name == own.name || it.address == own.address);
+    let conflicts = members.iter().filter(|it| it.name == own.name || it.address == own.address);
     // At this address, it would be an earlier attempt of this machine.
     let joining = registered.iter().filter(|it| {
         let is_here = it.address == own.address || Some(&it.address) == own.typed.as_ref();
@@ -253,19 +260,19 @@ fn admit(
     });
     let last = registered.iter().chain(members).map(|it| it.id).max().unwrap_or(0);
     let id = last.checked_add(1).ok_or_else(|| io::Error::other("the ids are used up"))?;
-    Ok((id, rivals.chain(joining).cloned().collect()))
+    Ok((id, conflicts.chain(joining).cloned().collect()))
 }
 
 /// Refuses to take the place of a machine that runs, or of any without `--replace`.
 fn check_gone(
-    rival: &Machine,
+    conflict: &Machine,
     own: &Machine,
     members: &[Machine],
     invitation: &Invitation,
     replace: bool,
 ) -> io::Result<()> {
-    let Machine { name, address, witness, .. } = rival;
-    let survey = Surveyor::with_key(vec![rival.clone()], invitation.keys()).ask_twice()?;
+    let Machine { name, address, witness, .. } = conflict;
+    let survey = Surveyor::with_key(vec![conflict.clone()], invitation.keys()).ask_twice()?;
     let kind = if *witness { "witness" } else { "server" };
     let remedy = if survey.others.iter().any(Finding::has_listed_id) {
         "It is running, so pass another --name"
@@ -277,16 +284,16 @@ fn check_gone(
         "Pass another --name, or --replace if that machine is gone for good"
     };
     let state =
-        if members.contains(rival) { "" } else { ", which was removed or has yet to start" };
+        if members.contains(conflict) { "" } else { ", which was removed or has yet to start" };
     Err(io::Error::other(format!(
         "the cluster already knows a {kind} {name} at {address}{state}; nothing was changed. {remedy}"
     )))
 }
 
-fn remove(client: &mut Client, rival: &Machine) -> io::Result<()> {
-    let removed = client.session().change_members(Change::Remove(NodeId(rival.id)));
-    removed.map_err(|why| io::Error::other(format!("removing {}: {why}", rival.name)))?;
-    complain(format_args!("Removed {} at {}.", rival.name, rival.address));
+fn remove(client: &mut Client, conflict: &Machine) -> io::Result<()> {
+    let removed = client.session().change_members(Change::Remove(NodeId(conflict.id)));
+    removed.map_err(|why| io::Error::other(format!("removing {}: {why}", conflict.name)))?;
+    complain(format_args!("Removed {} at {}.", conflict.name, conflict.address));
     Ok(())
 }
 
@@ -312,8 +319,8 @@ mod tests {
         let members = [machine("a", 1, 1), machine("b", 2, 2)];
         let registered = [machine("a", 1, 1), machine("b", 2, 2), machine("left", 7, 7)];
         let admit = |own| {
-            let (id, rivals) = admit(&own, &registered, &members).unwrap();
-            (id, rivals.iter().map(|rival| rival.id).collect::<Vec<_>>())
+            let (id, conflicts) = admit(&own, &registered, &members).unwrap();
+            (id, conflicts.iter().map(|conflict| conflict.id).collect::<Vec<_>>())
         };
         assert_eq!(admit(machine("b", 0, 2)), (2, vec![]));
         assert_eq!(admit(machine("new", 0, 3)), (8, vec![]));

@@ -19,7 +19,7 @@ pub fn former_machines(data_dir: &Path) -> io::Result<Vec<Machine>> {
     }
 }
 
-/// Puts the machines of a cluster that is given up before the known ones.
+/// Prepends the machines of an abandoned cluster to the known ones.
 pub fn add_former_machines(data_dir: &Path, machines: &[Machine]) -> io::Result<()> {
     let mut all = machines.to_vec();
     let earlier = former_machines(data_dir)?.into_iter();
@@ -39,7 +39,7 @@ pub fn reach(data_dir: &Path, index: Index) -> io::Result<Index> {
 /// Like [`reach`], for a restore. Explains a start that is needlessly high.
 pub fn floor(data_dir: &Path, index: Index) -> io::Result<Index> {
     let highest = reach(data_dir, index)?;
-    if highest > index && highest.0 >= ROUNDED {
+    if highest > index && highest.0 >= JSON_PRECISION_LIMIT {
         complain(format_args!(
             "warning: an earlier cluster on this machine reached version {highest}, and some clients round \
              such numbers. To start lower, move {} away and restore again",
@@ -62,7 +62,7 @@ fn damaged(path: &Path) -> io::Error {
     named(path)(io::Error::other("it is damaged: move it away"))
 }
 
-/// Lua's JSON rounds numbers from here on.
-const ROUNDED: u64 = 100_000_000_000_000;
+/// Lua's JSON encoder rounds numbers from this value on.
+const JSON_PRECISION_LIMIT: u64 = 100_000_000_000_000;
 const FORMER: &str = ".former";
 const HIGHEST: &str = ".highest";

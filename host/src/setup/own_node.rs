@@ -42,7 +42,7 @@ pub fn resume(
 pub fn prepare(site: &Site, file: &ConfigFile) -> io::Result<OwnNode> {
     check_owner(file)?;
     check_left_behind(file)?;
-    let status = check_place(file)?;
+    let status = check_own_address(file)?;
     let label = read_label(&file.data_dir);
     let holds_data = match (status, &label) {
         (Some(status), _) if status.epoch != Epoch(0) => true,
@@ -51,7 +51,7 @@ pub fn prepare(site: &Site, file: &ConfigFile) -> io::Result<OwnNode> {
     };
     if !holds_data
         && let Ok(Some(label)) = label
-        && !file.own().is_some_and(|own| is_of(&label, own))
+        && !file.own().is_some_and(|own| belongs_to(&label, own))
     {
         // The node would refuse the state that it has stored under its earlier id.
         let paused = Paused::new(site)?;
@@ -67,13 +67,13 @@ pub fn check_owner(file: &ConfigFile) -> io::Result<()> {
     let (Some(own), Ok(Some(label))) = (file.own(), read_label(&file.data_dir)) else {
         return Ok(());
     };
-    if label.hard.epoch == Epoch(0) || is_of(&label, own) {
+    if label.hard.epoch == Epoch(0) || belongs_to(&label, own) {
         return Ok(());
     }
     let kind = |is_witness| if is_witness { "witness" } else { "server" };
     Err(io::Error::other(format!(
         "{} holds the data of the {} with id {}, but {} calls this machine {}, a {} with id {}; nothing was \
-         changed. {COPIED}. If this machine is a clone of that one, move the directory away. Otherwise correct \
+         changed. {COPIED_FILE_HINT}. If this machine is a clone of that one, move the directory away. Otherwise correct \
          that line under [machines]",
         file.data_dir.display(),
         kind(label.is_witness),
@@ -104,11 +104,11 @@ pub fn check_left_behind(file: &ConfigFile) -> io::Result<()> {
 
 /// Refuses a file whose own address is another machine's. Returns the status of this machine's node, if
 /// that answers.
-pub fn check_place(file: &ConfigFile) -> io::Result<Option<Status>> {
+pub fn check_own_address(file: &ConfigFile) -> io::Result<Option<Status>> {
     let Some(own) = file.own() else { return Ok(None) };
     let (name, path) = (&own.name, file.path.display());
     let surveyor = Surveyor::of_cluster(file, &[])?;
-    // A name that does not resolve yet is something that the node waits for.
+    // The node waits for a name that does not resolve yet.
     let Some(local) = surveyor.own_address() else { return Ok(None) };
     if is_absent(local) {
         let why = format!(
@@ -117,7 +117,7 @@ pub fn check_place(file: &ConfigFile) -> io::Result<Option<Status>> {
         );
         if !matches!(holds_cluster(&file.data_dir), Ok(true)) || check_owner(file).is_err() {
             return Err(io::Error::other(format!(
-                "{why}; nothing was changed. {COPIED}. Otherwise correct the address under [machines] or, \
+                "{why}; nothing was changed. {COPIED_FILE_HINT}. Otherwise correct the address under [machines] or, \
                  behind NAT, set listen = \":{}\" under [node]",
                 local.port()
             )));
@@ -136,10 +136,11 @@ pub fn check_place(file: &ConfigFile) -> io::Result<Option<Status>> {
         return Ok(None);
     }
     let status = surveyor.status_at(local, PROBE)?;
-    // With `listen`, the address at which the others look for this machine is a second place.
+    // With `listen`, also probe the address at which the others look for this machine.
     let public =
         any_address(&own.address).ok().filter(|public| *public != local && is_absent(*public));
-    let elsewhere = public.map(|public| surveyor.status_at(public, BRIEFLY)).transpose()?.flatten();
+    let elsewhere =
+        public.map(|public| surveyor.status_at(public, SHORT_WAIT)).transpose()?.flatten();
     let earlier = access::earlier_directory(file)?;
     let is_own = |status: &Status| {
         // A blank node has nothing to move, so a restart is all that a new `data-dir` takes.
@@ -151,7 +152,7 @@ pub fn check_place(file: &ConfigFile) -> io::Result<Option<Status>> {
     }
     Err(io::Error::other(format!(
         "{path} calls this machine {name}, but the node that answers at {} does not use {}; nothing was \
-         changed. {COPIED}. If that node is this machine's own, stop it, and move its data to that directory",
+         changed. {COPIED_FILE_HINT}. If that node is this machine's own, stop it, and move its data to that directory",
         own.address,
         file.data_dir.display()
     )))
@@ -170,7 +171,7 @@ fn runs_in(directory: &Path, status: &Status) -> bool {
     };
     // A node answers before its first write is complete.
     is_stored() || {
-        thread::sleep(BRIEFLY);
+        thread::sleep(SHORT_WAIT);
         is_stored()
     }
 }
@@ -191,9 +192,9 @@ pub fn check_vacant(file: &ConfigFile, survey: &Survey) -> io::Result<()> {
             return Ok(());
         }
     };
-    let namesakes = members.iter().filter(|listed| listed.member.id == NodeId(own.id));
-    let mut places = namesakes.filter_map(|listed| place(&listed.address));
-    let Some(other) = places.find(|address| !is_own_address(file, *address)) else {
+    let same_id = members.iter().filter(|listed| listed.member.id == NodeId(own.id));
+    let mut addresses = same_id.filter_map(|listed| place(&listed.address));
+    let Some(other) = addresses.find(|address| !is_own_address(file, *address)) else {
         return Ok(());
     };
     let Machine { name, id, address, witness, .. } = own;
@@ -202,7 +203,7 @@ pub fn check_vacant(file: &ConfigFile, survey: &Survey) -> io::Result<()> {
         .is_some_and(|status| status.member.id.0 == *id)
     {
         format!(
-            "That node is running. {COPIED}. A further machine needs a name and an id of its own"
+            "That node is running. {COPIED_FILE_HINT}. A further machine needs a name and an id of its own"
         )
     } else {
         format!(
@@ -241,9 +242,9 @@ pub fn is_own_address(file: &ConfigFile, address: SocketAddr) -> bool {
     })
 }
 
-fn is_of(label: &Label, machine: &Machine) -> bool {
+fn belongs_to(label: &Label, machine: &Machine) -> bool {
     label.identity.id == NodeId(machine.id) && label.is_witness == machine.witness
 }
 
-const COPIED: &str = "If the file was copied from another machine, correct its `name`";
-const BRIEFLY: Duration = Duration::from_millis(500);
+const COPIED_FILE_HINT: &str = "If the file was copied from another machine, correct its `name`";
+const SHORT_WAIT: Duration = Duration::from_millis(500);

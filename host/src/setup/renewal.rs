@@ -27,7 +27,9 @@ use crate::settings::sizes::store_capacity;
 use crate::system::files;
 use crate::text::print::complain;
 use crate::text::progress::Meter;
-use guards::{check_address_unused, check_silent, check_stopped, name_others, not_blank};
+use guards::{
+    check_address_unused, check_silent, check_stopped, non_blank_machines, warn_of_others,
+};
 
 /// How a backup is restored on this machine.
 pub struct Restoration<'a> {
@@ -74,7 +76,7 @@ impl Restoration<'_> {
             Some(file) => self.keep_setup(&site, &file, write).map(|others| (file, others))?,
             None => self.set_up(&site, write)?,
         };
-        leave_behind(&file, &others);
+        record_former_machines(&file, &others);
         unit::start(&site, &file, self.machine, Restart::Always)?;
         unit::restart_agents(&site)?;
         if self.shows_invitation { invite(&file) } else { Ok(()) }
@@ -89,11 +91,11 @@ impl Restoration<'_> {
     ) -> io::Result<Vec<Machine>> {
         self.machine.check_same(file)?;
         let own = own_server(file)?;
-        own_node::check_place(file)?;
+        own_node::check_own_address(file)?;
         self.check_data(&file.data_dir)?;
         let needs_name = !self.registry.knows(own);
         if needs_name {
-            self.check_room(file)?;
+            self.check_capacity(file)?;
         }
         let surveyor =
             Surveyor::of_all_clusters(file, &self.registry.machines)?.restoring(self.epoch);
@@ -113,11 +115,11 @@ impl Restoration<'_> {
             false => Ok(()),
         })?;
         paused.keep();
-        Ok(not_blank(&old))
+        Ok(non_blank_machines(&old))
     }
 
     /// Refuses a store that would be too full to register this machine.
-    fn check_room(&self, file: &ConfigFile) -> io::Result<()> {
+    fn check_capacity(&self, file: &ConfigFile) -> io::Result<()> {
         let (used, allowed) = (self.used, store_capacity(file)?);
         let (option, used, allowed) = if used.bytes >= allowed.bytes {
             ("store-bytes", used.bytes, allowed.bytes)
@@ -181,8 +183,8 @@ impl Restoration<'_> {
             check_address_unused(&bound, known)?;
         }
         // Surviving machines keep their ids.
-        let free = known.iter().map(|it| it.id).max().unwrap_or(0).saturating_add(1);
-        let id = known.iter().find(|it| it.name == name).map_or(free, |it| it.id);
+        let next_id = known.iter().map(|it| it.id).max().unwrap_or(0).saturating_add(1);
+        let id = known.iter().find(|it| it.name == name).map_or(next_id, |it| it.id);
         let own = bound.machine(name, id, false).as_typed();
         let options = [bound.options(), self.options.clone()].concat();
         let draft = site.draft(&own.name, &data_dir, &options, std::slice::from_ref(&own))?;
@@ -272,7 +274,7 @@ impl Survivor {
     /// If the old cluster may still run, or the node cannot be stopped.
     pub fn pause(&self) -> io::Result<Pause<'_>> {
         own_node::check_owner(&self.file)?;
-        own_node::check_place(&self.file)?;
+        own_node::check_own_address(&self.file)?;
         let surveyor = Surveyor::of_all_clusters(&self.file, &[])?;
         let old = surveyor.ask_twice()?;
         // A contradicted node may have better data than a cluster that works.
@@ -293,7 +295,7 @@ impl Survivor {
         if !self.ignores_running && ReadOnly::look(self.data_dir()).is_ok() {
             check_silent(&self.file, &surveyor)?;
         }
-        Ok(Pause { paused, others: not_blank(&old) })
+        Ok(Pause { paused, others: non_blank_machines(&old) })
     }
 
     /// Starts the recovered node.
@@ -302,7 +304,7 @@ impl Survivor {
     /// If it does not start.
     pub fn start(&self, Pause { paused, others }: Pause<'_>) -> io::Result<()> {
         paused.keep();
-        leave_behind(&self.file, &others);
+        record_former_machines(&self.file, &others);
         unit::start(&self.site, &self.file, &MachineArguments::default(), Restart::Always)?;
         unit::restart_agents(&self.site)
     }
@@ -322,8 +324,8 @@ pub fn check_others_stopped(file: &ConfigFile, more: &[Machine]) -> io::Result<(
 }
 
 /// Names the machines of the old cluster, and remembers them for the next restore or recovery.
-fn leave_behind(file: &ConfigFile, others: &[Machine]) {
-    name_others(others);
+fn record_former_machines(file: &ConfigFile, others: &[Machine]) {
+    warn_of_others(others);
     // The new data is in place, so its node must start.
     if let Err(why) = lineage::add_former_machines(&file.data_dir, others) {
         complain(format_args!("warning: a later recovery will not ask these machines: {why}"));

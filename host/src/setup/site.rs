@@ -17,7 +17,7 @@ use crate::system::platform::{is_root, lchown};
 use crate::system::systemd::{SYSTEM_FILE, Systemd};
 use crate::text::print::complain;
 
-/// The place of the configuration file, locked against another `init` or `join`.
+/// The location of the configuration file, locked against another `init` or `join`.
 pub struct Site {
     pub path: PathBuf,
     pub systemd: Option<Systemd>,
@@ -31,7 +31,7 @@ pub struct Draft {
 }
 
 impl Site {
-    /// Finds the place: the named file, or else root's or the user's own.
+    /// Finds the location: the named file, or else root's or the user's own.
     pub fn open() -> io::Result<Self> {
         let path = match config_file::named().filter(|path| !path.as_os_str().is_empty()) {
             Some(path) => std::path::absolute(path)?,
@@ -72,16 +72,17 @@ impl Site {
     /// Refuses a machine whose node was set up without this file: it would lose its key.
     pub fn check_unused(&self) -> io::Result<()> {
         let (nodes, state) = (self.beside("nodes"), files::parent(Path::new(SYSTEM_DATA)));
-        let mut sign = Config::read(&nodes).is_ok().then_some(nodes);
+        let mut evidence = Config::read(&nodes).is_ok().then_some(nodes);
         if self.is_system() {
             let is_node = |name: &String| name == "state" || name.parse::<u32>().is_ok();
-            sign = sign.or(names_in(state)?.into_iter().find(is_node).map(|name| state.join(name)));
+            evidence = evidence
+                .or(names_in(state)?.into_iter().find(is_node).map(|name| state.join(name)));
         }
-        sign.map_or(Ok(()), |sign| {
+        evidence.map_or(Ok(()), |evidence| {
             Err(io::Error::other(format!(
                 "{} belongs to a node that was set up by hand, which keeps working as it is; nothing \
                  was changed. To start over, stop that node and move its files away",
-                sign.display()
+                evidence.display()
             )))
         })
     }
@@ -102,7 +103,7 @@ impl Site {
         options: &[(String, String)],
         machines: &[Machine],
     ) -> io::Result<Draft> {
-        // JSON's strings are TOML's too.
+        // A JSON string is also a valid TOML string.
         let mut text = format!(
             "# After a change, run `coracle config check` and restart the node.\n\
              version = {VERSION}\nname = \"{name}\"\nkey-file = \"{KEY_FILE}\"\n\n\

@@ -1,5 +1,5 @@
-//! Finds out who else is out there, and with what data. Every set-up command judges the other
-//! machines by this survey.
+//! Finds out which other machines run, and with what data. Every setup command relies on this
+//! survey.
 
 mod membership;
 mod surveyor;
@@ -28,7 +28,7 @@ pub struct Finding {
     pub address: Result<SocketAddr, String>,
     pub status: Option<Status>,
     pub verdict: Verdict,
-    /// Whether it has sent to this machine as a member, while the survey listened.
+    /// Whether it sent a member's datagram to this machine while the survey listened.
     pub has_sent: bool,
 }
 
@@ -71,7 +71,7 @@ impl Survey {
 
     /// A server of a restored or recovered cluster that works in the place of this machine's.
     pub fn successor(&self) -> Option<&Finding> {
-        self.others.iter().find(|other| other.verdict == Verdict::Renewed && other.is_led())
+        self.others.iter().find(|other| other.verdict == Verdict::Renewed && other.has_leader())
     }
 
     /// Whether all other machines answer under their own ids, and hold no data.
@@ -94,7 +94,7 @@ impl Finding {
     }
 
     /// Whether it knows a leader.
-    pub fn is_led(&self) -> bool {
+    pub fn has_leader(&self) -> bool {
         self.status.is_some_and(|status| status.leader.is_some())
     }
 

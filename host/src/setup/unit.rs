@@ -50,7 +50,7 @@ pub fn create_account() -> io::Result<()> {
     systemd::run("systemd-sysusers", &["--inline", ACCOUNT.trim_end()]).map(drop)
 }
 
-/// What becomes of a node that is running already.
+/// What happens to a node that is already running.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Restart {
     Never,
@@ -165,8 +165,8 @@ fn install(site: &Site, systemd: &Systemd, file: &ConfigFile) -> io::Result<()> 
             .replace("/usr/bin/coracle", &quote(&env::current_exe()?))
             .replace(SYSTEM_FILE, &quote(&file.path));
         // Another file's node runs as the user who set it up.
-        let (for_all, _) = text.split_once(CONFINED).unwrap_or_default();
-        systemd.install(UNIT, if site.is_system() { &text } else { for_all })?;
+        let (unconfined, _) = text.split_once(CONFINED).unwrap_or_default();
+        systemd.install(UNIT, if site.is_system() { &text } else { unconfined })?;
     }
     // The unit does not start without a directory that it is to write to.
     if !file.data_dir.exists() {
@@ -185,15 +185,15 @@ fn await_membership(
     let own = [server(any_address(&file.reached_here(address))?)];
     let keys = file.key_file.as_deref().map(key::open_default).transpose()?;
     let mut own = os::session(&own, keys.as_ref().or_else(|| key::keys()))?;
-    own.limit(ATTEMPT);
+    own.limit(ATTEMPT_LIMIT);
     let servers = look_up_servers("servers", &file.list_from_here(&file.servers()))?;
     let mut all = own.with_servers(&servers)?;
-    let (started, mut is_told) = (Instant::now(), false);
+    let (started, mut is_reported) = (Instant::now(), false);
     loop {
         let status = own.status(0).ok();
         // A node without a leader may be about to stop for its successor.
         let is_settled = status.is_some_and(|it| it.leader.is_some())
-            || started.elapsed() >= SETTLING.min(timeout);
+            || started.elapsed() >= SETTLE_TIME.min(timeout);
         let why = match status.as_ref().map(|status| membership(status, &mut all)) {
             Some(Ok(list)) if is_settled => return Ok(list),
             Some(Ok(_)) => "it knows no leader".to_owned(),
@@ -224,7 +224,7 @@ fn await_membership(
                  `journalctl -u {UNIT}`{hint}"
             )));
         }
-        if started.elapsed() >= QUIET && !std::mem::replace(&mut is_told, true) {
+        if started.elapsed() >= NOTICE_DELAY && !std::mem::replace(&mut is_reported, true) {
             complain(format_args!("Waiting for the node to become a member: {why}."));
         }
         thread::sleep(PAUSE);
@@ -266,9 +266,9 @@ const TEXT: &str = include_str!("../../package/coracle.service");
 const CONFINED: &str = "User=coracle\n";
 const ACCOUNT: &str = include_str!("../../package/sysusers.conf");
 const HIDDEN: [&str; 5] = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"];
-const ATTEMPT: Duration = Duration::from_secs(1);
+const ATTEMPT_LIMIT: Duration = Duration::from_secs(1);
 /// Longer than a node takes to ask the other members, and to check their answer.
-const SETTLING: Duration = Duration::from_secs(2);
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(100);
 /// A shorter wait is not worth a message.
-const QUIET: Duration = Duration::from_secs(10);
+const NOTICE_DELAY: Duration = Duration::from_secs(10);

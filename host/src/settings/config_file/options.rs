@@ -33,9 +33,9 @@ impl NodeOption {
 }
 
 /// The options that `[node]` may have.
-pub struct Known(Vec<Arg>);
+pub struct KnownOptions(Vec<Arg>);
 
-impl Known {
+impl KnownOptions {
     pub fn new() -> Self {
         let command = Cli::command();
         let node = command.find_subcommand("node").into_iter().flat_map(Command::get_arguments);
@@ -43,7 +43,7 @@ impl Known {
         let is_allowed = |argument: &&Arg| {
             !argument.is_hide_set()
                 && argument.get_help_heading() != Some(HOMEWORK)
-                && argument.get_long().is_some_and(|key| !ONLY_FLAGS.contains(&key))
+                && argument.get_long().is_some_and(|key| !FLAG_ONLY_OPTIONS.contains(&key))
         };
         Self(all.filter(is_allowed).cloned().collect())
     }
@@ -60,7 +60,9 @@ impl Known {
     pub fn option(&self, key: &str, value: &Value, directory: &Path) -> Result<NodeOption, String> {
         let argument = self.find(key).ok_or_else(|| match key {
             "id" | "witness" => format!("`{key}` belongs to this machine's entry in [machines]"),
-            _ if ONLY_FLAGS.contains(&key) => format!("`{key}` works only as a flag, --{key}"),
+            _ if FLAG_ONLY_OPTIONS.contains(&key) => {
+                format!("`{key}` works only as a flag, --{key}")
+            }
             _ => unknown_key(key, &self.0.iter().filter_map(Arg::get_long).collect::<Vec<_>>()),
         })?;
         let word = |value| Ok(format!("--{key}={}", check_value(key, argument, value, directory)?));
@@ -89,8 +91,9 @@ fn check_value(
         Value::Integer(number) => number.to_string(),
         _ => return Err(format!("`{key}` must be a string or a whole number")),
     };
-    let alone = Arg::new("value").value_parser(argument.get_value_parser().clone());
-    let parsed = Command::new("coracle").arg(alone).try_get_matches_from(["coracle", "--", &text]);
+    let standalone = Arg::new("value").value_parser(argument.get_value_parser().clone());
+    let parsed =
+        Command::new("coracle").arg(standalone).try_get_matches_from(["coracle", "--", &text]);
     if let Err(error) = parsed {
         let choices = argument.get_possible_values();
         let choices: Vec<&str> = choices.iter().map(PossibleValue::get_name).collect();
@@ -193,7 +196,7 @@ pub fn node_words(
 }
 
 /// Options that follow from the rest of the file, or that are unsafe at every start.
-const ONLY_FLAGS: [&str; 16] = [
+const FLAG_ONLY_OPTIONS: [&str; 16] = [
     "id",
     "witness",
     "peer",

@@ -11,7 +11,7 @@ use coracle_server::internal::limits::MAX_NODES;
 use serde::Deserialize;
 use toml::{Spanned, Value};
 
-use super::options::{Known, resolve};
+use super::options::{KnownOptions, resolve};
 use super::{ConfigFile, Machine, VERSION, default_data_dir, unknown_machine};
 use crate::settings::legacy::respelled;
 use crate::settings::machines::check_name;
@@ -20,7 +20,7 @@ use crate::system::files;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
-struct Form {
+struct RawConfig {
     #[serde(rename = "version")]
     _version: i64,
     name: Option<Spanned<String>>,
@@ -43,9 +43,9 @@ struct Entry {
 type Table<T> = BTreeMap<Spanned<String>, T>;
 
 pub fn parse(source: &Source<'_>) -> io::Result<ConfigFile> {
-    let known = Known::new();
+    let known = KnownOptions::new();
     check_outline(source, &known)?;
-    let Form { name, key_file, node, machines, .. } = source.parse()?;
+    let RawConfig { name, key_file, node, machines, .. } = source.parse()?;
     let directory = files::parent(source.path);
     let listed = list_machines(source, machines)?;
     if let Some(name) = &name
@@ -85,13 +85,13 @@ pub fn parse(source: &Source<'_>) -> io::Result<ConfigFile> {
 
 /// Where the text has this machine's id.
 pub fn own_id(source: &Source<'_>) -> io::Result<Range<usize>> {
-    let Form { name, machines, .. } = source.parse()?;
+    let RawConfig { name, machines, .. } = source.parse()?;
     let own = name.and_then(|name| Some(machines.get(&name)?.id.span()));
     own.ok_or_else(|| source.error(0..0, "it does not list this machine"))
 }
 
 /// Checks the version before anything else, since a later one may have other keys.
-fn check_outline(source: &Source<'_>, known: &Known) -> io::Result<()> {
+fn check_outline(source: &Source<'_>, known: &KnownOptions) -> io::Result<()> {
     let top: Table<Value> = source.parse()?;
     if let Some((key, version)) = top.iter().find(|(key, _)| key.get_ref() == "version") {
         let why = match version.as_integer() {

@@ -10,11 +10,11 @@ use super::{ConfigFile, Machine};
 use crate::os::UdpSocket;
 use crate::settings::machines::{cache, fits};
 
-/// Explains if a host name means a loopback address here, as Debian's 127.0.1.1 does.
+/// Explains if a host name resolves to a loopback address here, as Debian's 127.0.1.1 does.
 pub fn misleads(text: &str, found: SocketAddr) -> Option<String> {
     let (host, _) = text.rsplit_once(':')?;
-    let is_meant = host.eq_ignore_ascii_case("localhost") || text.parse::<SocketAddr>().is_ok();
-    (found.ip().is_loopback() && !is_meant).then(|| {
+    let is_intended = host.eq_ignore_ascii_case("localhost") || text.parse::<SocketAddr>().is_ok();
+    (found.ip().is_loopback() && !is_intended).then(|| {
         format!("{host} resolves to {} here, which other machines cannot reach", found.ip())
     })
 }
@@ -25,7 +25,8 @@ pub fn is_absent(mut address: SocketAddr) -> bool {
     UdpSocket::bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
 }
 
-/// Whether `listen` means all interfaces, and `address` none of them, so that a router must lead there.
+/// Whether `listen` covers all interfaces and `address` is none of them, so that a router must
+/// forward it.
 pub fn is_forwarded(address: &str, listen: &str) -> bool {
     wildcard_port(listen).is_some() && listen_address(address).ok().is_none_or(is_absent)
 }
@@ -38,7 +39,7 @@ fn wildcard_port(listen: &str) -> Option<u16> {
 
 /// Whether a node that listens on `listen` tells the others the address in its own line.
 pub fn advertises(file: &ConfigFile, own: &Machine, listen: &str) -> bool {
-    // Version 0.1.1 ignored a line with another port, so a member may be working with a wrong one.
+    // An existing member may run with a wrong port in its line, which must then stay ignored.
     let is_listed_here = || {
         let members = cache::read(&file.data_dir).unwrap_or_default();
         let listed = members.iter().find(|it| it.id == own.id);

@@ -115,8 +115,8 @@ fn a_file_lists_at_most_as_many_machines_as_a_cluster_has() {
 
 #[test]
 fn a_node_forms_a_cluster_only_with_the_flag_for_it() {
-    let alone = "version = 1\nname = 'a'\nmachines.a = { id = 1, address = 'a:1' }";
-    assert!(words(&parse(alone).unwrap(), &[]).ends_with(" --wait-to-be-added"));
+    let standalone = "version = 1\nname = 'a'\nmachines.a = { id = 1, address = 'a:1' }";
+    assert!(words(&parse(standalone).unwrap(), &[]).ends_with(" --wait-to-be-added"));
     let first = words(&parse(FROZEN).unwrap(), &[("first-start", "true")]);
     assert!(first.ends_with(" --peer=1=10.0.0.1:9000 --peer=3=10.0.0.3:9000"), "{first}");
 }

@@ -94,7 +94,7 @@ const PREFIX: &str = "coracle1-";
 mod tests {
     use super::*;
 
-    /// Written by the first version. Never edit it.
+    /// An invitation without ancestors, as users have stored it. Never edit it.
     const FROZEN: &str = "coracle1-BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcCAAoAAAGoRgH9AAAAAAAAAAAAAAAAAAACqEYBB3Byb2ZpbGUDd2Fu8xE3TA";
 
     fn sample() -> Invitation {

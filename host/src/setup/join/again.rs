@@ -47,18 +47,18 @@ pub fn run(arguments: &JoinArguments, site: &Site, file: &ConfigFile) -> io::Res
         (true, true) | (false, false) => {}
     }
     own_node::check_left_behind(file)?;
-    let status = own_node::check_place(file)?;
+    let status = own_node::check_own_address(file)?;
     let source = arguments.invitation_file.as_deref();
-    let mut is_offered = source.is_some() || !os::stdin().is_terminal();
-    if !is_offered && status.is_none_or(|status| status.leader.is_none()) {
+    let mut reads_invitation = source.is_some() || !os::stdin().is_terminal();
+    if !reads_invitation && status.is_none_or(|status| status.leader.is_none()) {
         complain(
             "This machine is set up, but knows no leader. Paste an invitation, or press Ctrl-D.",
         );
-        is_offered = true;
+        reads_invitation = true;
     }
-    let invitation = if is_offered { Invitation::read(source)? } else { None };
+    let invitation = if reads_invitation { Invitation::read(source)? } else { None };
     let change = match invitation {
-        Some(invitation) => Repeat { arguments, site, file, own, invitation }.follow()?,
+        Some(invitation) => Rejoin { arguments, site, file, own, invitation }.follow()?,
         None => Changed::Nothing,
     };
     if change != Changed::Cluster {
@@ -70,7 +70,7 @@ pub fn run(arguments: &JoinArguments, site: &Site, file: &ConfigFile) -> io::Res
     Ok(change)
 }
 
-struct Repeat<'a> {
+struct Rejoin<'a> {
     arguments: &'a JoinArguments,
     site: &'a Site,
     file: &'a ConfigFile,
@@ -100,7 +100,7 @@ impl Data {
     }
 }
 
-impl Repeat<'_> {
+impl Rejoin<'_> {
     fn follow(&self) -> io::Result<Changed> {
         let Some(key_file) = &self.file.key_file else {
             return Err(differs(self.file, "no key", "Start its node as it is"));
@@ -133,7 +133,7 @@ impl Repeat<'_> {
         );
         let belongs = match data {
             Data::Of(own) => is_same && is_listed && !own.is_contradicted,
-            Data::Blank => inviter.registry.knows(self.own) && self.rival(&inviter).is_none(),
+            Data::Blank => inviter.registry.knows(self.own) && self.conflict(&inviter).is_none(),
             Data::Unusable => false,
         };
         if !belongs || !has_key {
@@ -178,7 +178,8 @@ impl Repeat<'_> {
 
     /// The addresses under which the others may know this machine.
     fn own_addresses(&self) -> io::Result<Vec<SocketAddr>> {
-        Ok([address::stand_ins(self.file)?, vec![any_address(&self.own.address)?]].concat())
+        Ok([address::fallback_addresses(self.file)?, vec![any_address(&self.own.address)?]]
+            .concat())
     }
 
     /// The invitation's servers, without this machine.
@@ -191,15 +192,16 @@ impl Repeat<'_> {
     fn adopt_key(&self, key_file: &Path, old: &Survey, data: Data) -> io::Result<bool> {
         let servers = self.servers()?.into_iter().map(Machine::unnamed).collect();
         let survey = Surveyor::with_key(servers, self.invitation.keys()).ask_twice()?;
-        let told: Vec<_> = survey.statuses().filter(|status| data.is_of(status.epoch)).collect();
-        if told.is_empty() {
+        let statuses: Vec<_> =
+            survey.statuses().filter(|status| data.is_of(status.epoch)).collect();
+        if statuses.is_empty() {
             return Ok(false);
         }
         if old.working().next().is_some() {
             return Err(io::Error::other(OTHER_KEY));
         }
         // Only a majority shows that the key is not a retired one.
-        if !self.arguments.force && told.iter().all(|status| status.leader.is_none()) {
+        if !self.arguments.force && statuses.iter().all(|status| status.leader.is_none()) {
             return Err(io::Error::other(DOUBTFUL_KEY));
         }
         site::write_key(key_file, &self.invitation.key(), self.site.account()?)?;
@@ -254,14 +256,14 @@ impl Repeat<'_> {
     /// Sets this machine's data aside, so that its node joins the inviting cluster under its old name.
     fn move_to(&self, inviter: &mut Inviter, data: Data, has_key: bool) -> io::Result<()> {
         let Self { site, file, .. } = *self;
-        let rival = self.rival(inviter).cloned();
-        rival.iter().try_for_each(|rival| self.check_gone(rival))?;
+        let conflict = self.conflict(inviter).cloned();
+        conflict.iter().try_for_each(|conflict| self.check_gone(conflict))?;
         let (own, account) = (self.identity_in(inviter)?, site.account()?);
         let paused = Paused::new(site)?;
         let locked = Locked::new(&file.data_dir, account)?;
-        if let Some(rival) = &rival {
-            remove(&mut inviter.client, rival)?;
-            inviter.members.retain(|member| member != rival);
+        if let Some(conflict) = &conflict {
+            remove(&mut inviter.client, conflict)?;
+            inviter.members.retain(|member| member != conflict);
         }
         Registry::enter(&mut inviter.client, &own)?;
         let theirs = self.last_index(inviter)?;
@@ -311,22 +313,23 @@ impl Repeat<'_> {
     }
 
     /// The member that has this machine's place in the inviting cluster, but is another machine.
-    fn rival<'m>(&self, inviter: &'m Inviter) -> Option<&'m Machine> {
+    fn conflict<'m>(&self, inviter: &'m Inviter) -> Option<&'m Machine> {
         let own = self.own;
         let is_own = |member: &Machine| {
             let is_here = |address| own_node::is_own_address(self.file, address);
             member.id == own.id && member.address.parse().is_ok_and(is_here)
         };
-        let has_place = |member: &&Machine| {
+        let is_same_slot = |member: &&Machine| {
             member.name == own.name || !member.has_name() && member.id == own.id
         };
-        inviter.members.iter().filter(has_place).find(|member| !is_own(member))
+        inviter.members.iter().filter(is_same_slot).find(|member| !is_own(member))
     }
 
     /// Refuses to take the place of a machine that runs, or of any without `--replace`.
-    fn check_gone(&self, rival: &Machine) -> io::Result<()> {
-        let survey = Surveyor::with_key(vec![rival.clone()], self.invitation.keys()).ask_twice()?;
-        let Machine { name, address, .. } = rival;
+    fn check_gone(&self, conflict: &Machine) -> io::Result<()> {
+        let survey =
+            Surveyor::with_key(vec![conflict.clone()], self.invitation.keys()).ask_twice()?;
+        let Machine { name, address, .. } = conflict;
         let remedy = if survey.others.iter().any(Finding::has_listed_id) {
             format!(
                 "It is running, so this machine needs another `name` in {}",

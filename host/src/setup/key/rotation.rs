@@ -36,18 +36,18 @@ pub struct Step {
 
 /// Appends a key to the key file.
 pub fn add(is_new: bool) -> io::Result<()> {
-    let mut ring = keys().ok_or_else(missing)?.keys();
-    if let Err(KeyError::NotForMembers) = Key::check_all(&ring, true) {
+    let mut keyring = keys().ok_or_else(missing)?.keys();
+    if let Err(KeyError::NotForMembers) = Key::check_all(&keyring, true) {
         return Err(Error::other(
             "this file has a client's or an operator's key, and a member key would give it all rights; \
              nothing was changed. Replace it by a new one from `coracle key client` or `coracle key \
              operator` on a member",
         ));
     }
-    let key = if is_new { successor(&ring, new)? } else { read()? };
-    if !ring.contains(&key) {
-        ring.push(key);
-        write(&ring)?;
+    let key = if is_new { successor(&keyring, new)? } else { read()? };
+    if !keyring.contains(&key) {
+        keyring.push(key);
+        write(&keyring)?;
     }
     let name = key.name();
     if !is_new {
@@ -65,47 +65,47 @@ pub fn add(is_new: bool) -> io::Result<()> {
 
 /// Makes a key the first one, which seals.
 pub fn switch(step: &Step) -> io::Result<()> {
-    let (mut ring, name) = (keys().ok_or_else(missing)?.keys(), step.name);
-    let place = ring.iter().position(|key| key.name() == name).ok_or_else(|| {
+    let (mut keyring, name) = (keys().ok_or_else(missing)?.keys(), step.name);
+    let position = keyring.iter().position(|key| key.name() == name).ok_or_else(|| {
         Error::other(format!("this machine has no key {name}: run `coracle key add` first"))
     })?;
-    ring[..=place].rotate_right(1);
-    // A member that lacks the key ignores the question.
-    let unready = format!("is down, or does not answer to key {name}: run `coracle key add` there");
-    step.await_members(&ring, |_| true, &unready)?;
-    write(&ring)?;
+    keyring[..=position].rotate_right(1);
+    // A member that lacks the key ignores the request.
+    let problem = format!("is down, or does not answer to key {name}: run `coracle key add` there");
+    step.await_members(&keyring, |_| true, &problem)?;
+    write(&keyring)?;
     let retire = |old: &Key| format!(" Once all machines do: coracle key retire {}", old.name());
     complain(format_args!(
         "Sealing with key {name}.{}",
-        ring.get(1).map(retire).unwrap_or_default()
+        keyring.get(1).map(retire).unwrap_or_default()
     ));
     Ok(())
 }
 
 /// Removes a key from the key file.
 pub fn retire(step: &Step) -> io::Result<()> {
-    let (mut ring, name) = (keys().ok_or_else(missing)?.keys(), step.name);
-    if ring.first().is_some_and(|key| key.name() == name) {
+    let (mut keyring, name) = (keys().ok_or_else(missing)?.keys(), step.name);
+    if keyring.first().is_some_and(|key| key.name() == name) {
         return Err(Error::other(format!(
             "this machine seals with key {name}: run `coracle key switch` first; nothing was changed"
         )));
     }
-    if ring.iter().any(|key| key.name() == name) {
+    if keyring.iter().any(|key| key.name() == name) {
         let has_switched = |status: &Status| status.key != name;
-        let unready = format!("is down, or seals with key {name}: run `coracle key switch` there");
-        step.await_members(&ring, has_switched, &unready)?;
-        ring.retain(|key| key.name() != name);
-        write(&ring)?;
+        let problem = format!("is down, or seals with key {name}: run `coracle key switch` there");
+        step.await_members(&keyring, has_switched, &problem)?;
+        keyring.retain(|key| key.name() != name);
+        write(&keyring)?;
         complain(format_args!("Key {name} is no longer accepted here."));
     } else {
         // Not an error, so that a script can repeat the step.
-        let names: Vec<_> = ring.iter().map(|key| key.name().to_string()).collect();
+        let names: Vec<_> = keyring.iter().map(|key| key.name().to_string()).collect();
         complain(format_args!(
             "This machine has no key {name}, only {}; nothing was changed.",
             names.join(" and ")
         ));
     }
-    for other in ring.iter().skip(1).map(Key::name) {
+    for other in keyring.iter().skip(1).map(Key::name) {
         complain(format_args!(
             "warning: key {other} is still accepted; retire it too if it is unused"
         ));
@@ -118,33 +118,37 @@ impl Step {
     /// notice its new file.
     fn await_members(
         &self,
-        ring: &[Key],
+        keyring: &[Key],
         is_ready: impl Fn(&Status) -> bool,
-        unready: &str,
+        problem: &str,
     ) -> io::Result<()> {
         if self.force {
             return Ok(());
         }
         let servers = self.servers.look_up()?;
         let members = key::session(&servers)?.members().map_err(|it| Error::other(it.why()))?;
-        let (session, begun) = (os::session(&servers, Some(&Keyring::new(ring)))?, Instant::now());
-        let places =
+        let (session, started) =
+            (os::session(&servers, Some(&Keyring::new(keyring)))?, Instant::now());
+        let addresses =
             members.members.iter().filter_map(|it| Some((it.member.id, place(&it.address)?)));
-        let mut places: Vec<(NodeId, _)> = places.collect();
+        let mut addresses: Vec<(NodeId, _)> = addresses.collect();
         // Behind NAT, this machine may not reach its own listed address.
         if let Some(file) = adopted().filter(|file| file.option("listen").is_some())
             && let Some(own) = file.own()
-            && let Some((_, at)) = places.iter_mut().find(|(id, _)| *id == NodeId(own.id))
+            && let Some((_, at)) = addresses.iter_mut().find(|(id, _)| *id == NodeId(own.id))
         {
             *at = any_address(&file.reached_here(&own.address))?;
         }
         loop {
-            let told = session.statuses_at(places.iter().map(|(_, address)| *address), PROBE);
-            let is_done = |id| told.iter().any(|(_, it)| it.member.id == id && is_ready(it));
-            let Some((id, _)) = places.iter().find(|(id, _)| !is_done(*id)) else { return Ok(()) };
-            if begun.elapsed() > RELOAD_LIMIT {
+            let statuses =
+                session.statuses_at(addresses.iter().map(|(_, address)| *address), PROBE);
+            let is_done = |id| statuses.iter().any(|(_, it)| it.member.id == id && is_ready(it));
+            let Some((id, _)) = addresses.iter().find(|(id, _)| !is_done(*id)) else {
+                return Ok(());
+            };
+            if started.elapsed() > RELOAD_LIMIT {
                 let member = adopted_names().remove(id).unwrap_or_else(|| format!("node {id}"));
-                return Err(Error::other(format!("{member} {unready}; nothing was changed")));
+                return Err(Error::other(format!("{member} {problem}; nothing was changed")));
             }
             thread::sleep(PROBE / 10);
         }
@@ -172,14 +176,14 @@ fn read() -> io::Result<Key> {
 }
 
 /// Replaces the keys in the key file, which keeps its comments, owner and mode.
-fn write(ring: &[Key]) -> io::Result<()> {
+fn write(keyring: &[Key]) -> io::Result<()> {
     let path = file().ok_or_else(missing)?;
     let path = path.canonicalize().map_err(named(path))?;
-    Key::check_all(ring, false)
+    Key::check_all(keyring, false)
         .map_err(|why| Error::other(format!("{}: {why}; nothing was changed", path.display())))?;
     let (old, found) = (files::read(&path)?, fs::metadata(&path).map_err(named(&path))?);
     let comments = old.lines().filter(|it| it.trim_start().starts_with('#')).map(str::to_owned);
-    let keys = ring.iter().map(|key| commented(&old, line(key)));
+    let keys = keyring.iter().map(|key| commented(&old, line(key)));
     let text: String = comments.chain(keys).map(|line| line + "\n").collect();
     files::replace(&path, &text, platform::mode(&found), Owner::of(&found)).map(drop)
 }

@@ -70,13 +70,13 @@ fn counts(survey: &Survey, machine: &Machine) -> bool {
 }
 
 /// The other machines, except those that answer as blank: they join by themselves.
-pub fn not_blank(survey: &Survey) -> Vec<Machine> {
+pub fn non_blank_machines(survey: &Survey) -> Vec<Machine> {
     let others = survey.others.iter().filter(|other| other.verdict != Verdict::Blank);
     others.map(|other| other.machine.clone()).collect()
 }
 
 /// Says which machines must not start again.
-pub fn name_others(others: &[Machine]) {
+pub fn warn_of_others(others: &[Machine]) {
     if !others.is_empty() {
         complain(format_args!(
             "These machines of the old cluster have not joined yet:{}\nIf one of them has been restored \

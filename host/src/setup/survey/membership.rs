@@ -35,7 +35,7 @@ impl Membership {
         for attempt in 0..ADDRESS_ATTEMPTS {
             let mut listing =
                 client.session().listing(PROBE).map_err(|failure| fail(failure.why()))?;
-            if attempt >= USUAL_ADDRESS_ATTEMPTS {
+            if attempt >= ATTEMPTS_BEFORE_LOCATING {
                 locate(&mut listing.list, client.session());
             }
             let members = registry.members(&listing.list);
@@ -54,8 +54,8 @@ fn locate(list: &mut MemberList, session: &Session) {
     if let [only] = &mut list.members[..]
         && place(&only.address).is_none()
     {
-        let told = session.statuses_at(session.servers().iter().map(|it| it.address), PROBE);
-        if let Some((at, _)) = told.iter().find(|(_, status)| status.member == only.member) {
+        let statuses = session.statuses_at(session.servers().iter().map(|it| it.address), PROBE);
+        if let Some((at, _)) = statuses.iter().find(|(_, status)| status.member == only.member) {
             only.address = encode(*at);
         }
     }
@@ -63,4 +63,4 @@ fn locate(list: &mut MemberList, session: &Session) {
 
 const ADDRESS_ATTEMPTS: usize = 150;
 /// A node that knows its address has listed it by then.
-const USUAL_ADDRESS_ATTEMPTS: usize = 25;
+const ATTEMPTS_BEFORE_LOCATING: usize = 25;

@@ -24,7 +24,7 @@ pub struct Surveyor<'a> {
     file: Option<&'a ConfigFile>,
     others: Vec<Machine>,
     /// Machines that may have left long ago, and count only if they answer.
-    doubtful: Vec<Machine>,
+    former: Vec<Machine>,
     access: Access,
     /// The epochs that a restore or recovery here would supersede.
     history: Vec<Epoch>,
@@ -33,15 +33,15 @@ pub struct Surveyor<'a> {
 enum Access {
     Sealed(Keyring),
     Plain,
-    /// Without their key, a question would only raise the nodes' alarms.
+    /// Without their key, a request would only make the nodes log warnings.
     None,
 }
 
 /// The addresses for one survey. They are looked up once, since each attempt may cost a name server's timeout.
-struct Places {
+struct Targets {
     own: Option<SocketAddr>,
     others: Vec<(Machine, io::Result<SocketAddr>)>,
-    doubtful: Vec<(Machine, SocketAddr)>,
+    former: Vec<(Machine, SocketAddr)>,
 }
 
 /// The statuses that have arrived, by address.
@@ -66,12 +66,12 @@ impl<'a> Surveyor<'a> {
                 others.push(machine.clone());
             }
         }
-        let mut doubtful = file.listed.clone();
-        doubtful.retain(|listed| others.iter().all(|known| known.address != listed.address));
+        let mut former = file.listed.clone();
+        former.retain(|listed| others.iter().all(|known| known.address != listed.address));
         others.retain(|machine| Some(machine) != file.own());
         let keys = file.key_file.as_deref().map(key::open_default).transpose()?;
         let access = keys.or_else(|| key::keys().cloned()).map_or(Access::Plain, Access::Sealed);
-        Ok(Self { file: Some(file), others, doubtful, access, history: Vec::new() })
+        Ok(Self { file: Some(file), others, former, access, history: Vec::new() })
     }
 
     /// Like [`of_cluster`](Self::of_cluster), but also for the machines of this one's earlier clusters.
@@ -80,7 +80,7 @@ impl<'a> Surveyor<'a> {
         let former = lineage::former_machines(&file.data_dir)?.into_iter();
         let is_other =
             |machine: &Machine| file.own().is_none_or(|own| own.address != machine.address);
-        surveyor.doubtful.extend(former.filter(is_other));
+        surveyor.former.extend(former.filter(is_other));
         surveyor.history = Lineage::history(&file.data_dir)?;
         Ok(surveyor)
     }
@@ -90,7 +90,7 @@ impl<'a> Surveyor<'a> {
         Self {
             file: None,
             others,
-            doubtful: Vec::new(),
+            former: Vec::new(),
             access: Access::Sealed(keys),
             history: Vec::new(),
         }
@@ -98,7 +98,7 @@ impl<'a> Surveyor<'a> {
 
     /// For a machine that has no key, and so can only [listen](Self::listen).
     pub const fn without_key(others: Vec<Machine>) -> Self {
-        Self { file: None, others, doubtful: Vec::new(), access: Access::None, history: Vec::new() }
+        Self { file: None, others, former: Vec::new(), access: Access::None, history: Vec::new() }
     }
 
     /// Recognizes other restores of a backup with this epoch.
@@ -107,33 +107,33 @@ impl<'a> Surveyor<'a> {
         self
     }
 
-    /// Asks all machines at once, for up to [`PROBE`]. This suits a caller for whom silence is safe.
+    /// Asks all machines at once, for up to [`PROBE`]. Use it where a missed answer is safe.
     pub fn ask(&self) -> io::Result<Survey> {
-        let places = self.places();
-        let answers = self.statuses(&places.addresses(), PROBE)?;
-        self.judge(places, &answers, &[])
+        let targets = self.targets();
+        let answers = self.statuses(&targets.addresses(), PROBE)?;
+        self.judge(targets, &answers, &[])
     }
 
-    /// Like [`ask`](Self::ask), but gives a node that was busy or restarting a second chance. This is
-    /// for guards, which silence passes.
+    /// Like [`ask`](Self::ask), but retries a node that was busy or restarting. Use it for safety
+    /// checks, which a silent node would pass.
     pub fn ask_twice(&self) -> io::Result<Survey> {
-        let places = self.places();
-        let mut silent = places.addresses();
+        let targets = self.targets();
+        let mut silent = targets.addresses();
         let mut answers = self.statuses(&silent, PROBE)?;
         silent.retain(|address| answers.iter().all(|(from, _)| from != address));
-        if silent.iter().any(|address| Some(*address) != places.own) {
+        if silent.iter().any(|address| Some(*address) != targets.own) {
             thread::sleep(PAUSE);
             answers.extend(self.statuses(&silent, PROBE)?);
         }
-        self.judge(places, &answers, &[])
+        self.judge(targets, &answers, &[])
     }
 
     /// Asks again until the elections that `survey` shows have had time to end.
     pub fn await_elections(&self, mut survey: Survey) -> io::Result<Survey> {
         let limit = self.timing()?.election_max.times(ELECTION_ROUNDS);
-        let (begun, mut is_told) = (Instant::now(), false);
-        while is_electing(&survey, limit) && begun.elapsed() < Duration::from_micros(limit.0) {
-            if begun.elapsed() >= PROBE && !std::mem::replace(&mut is_told, true) {
+        let (started, mut is_reported) = (Instant::now(), false);
+        while is_electing(&survey, limit) && started.elapsed() < Duration::from_micros(limit.0) {
+            if started.elapsed() >= PROBE && !std::mem::replace(&mut is_reported, true) {
                 complain("Waiting to see whether the nodes that run elect a leader.");
             }
             thread::sleep(PAUSE);
@@ -148,11 +148,11 @@ impl<'a> Surveyor<'a> {
         // The members may have a key even if this machine has none.
         let duration = Duration::from_micros(time_to_hear(self.timing()?, true, true).0);
         let senders = senders(socket, duration.max(MIN_LISTENING))?;
-        let places = self.places();
-        let mut addresses = places.addresses();
-        addresses.retain(|address| Some(*address) != places.own);
+        let targets = self.targets();
+        let mut addresses = targets.addresses();
+        addresses.retain(|address| Some(*address) != targets.own);
         addresses.extend(&senders);
-        self.judge(places, &self.statuses(&addresses, PROBE)?, &senders)
+        self.judge(targets, &self.statuses(&addresses, PROBE)?, &senders)
     }
 
     /// Asks the server at this address which epochs its cluster descends from.
@@ -177,14 +177,14 @@ impl<'a> Surveyor<'a> {
         listen_address(&file.reached_here(&file.own()?.address)).ok()
     }
 
-    fn places(&self) -> Places {
+    fn targets(&self) -> Targets {
         let own = self.own_address();
-        let place = |machine: &Machine| (machine.clone(), look_up(&machine.address, own));
-        let doubtful = self.doubtful.iter().map(place);
-        Places {
+        let resolve = |machine: &Machine| (machine.clone(), look_up(&machine.address, own));
+        let former = self.former.iter().map(resolve);
+        Targets {
             own,
-            others: self.others.iter().map(place).collect(),
-            doubtful: doubtful.filter_map(|(machine, at)| Some((machine, at.ok()?))).collect(),
+            others: self.others.iter().map(resolve).collect(),
+            former: former.filter_map(|(machine, at)| Some((machine, at.ok()?))).collect(),
         }
     }
 
@@ -204,23 +204,24 @@ impl<'a> Surveyor<'a> {
 
     fn judge(
         &self,
-        places: Places,
+        targets: Targets,
         answers: &Answers,
         senders: &[SocketAddr],
     ) -> io::Result<Survey> {
         let status_at =
             |address| answers.iter().find(|(from, _)| *from == address).map(|answer| answer.1);
-        let Places { own, others: mut places, doubtful } = places;
+        let Targets { own, others: mut targets, former } = targets;
         let own = own.and_then(status_at);
         let unnamed = senders.iter().map(|from| (Machine::unnamed(*from), *from));
-        for (machine, address) in doubtful.into_iter().chain(unnamed) {
-            let is_there = status_at(address).is_some() || senders.contains(&address);
-            if is_there && places.iter().all(|(_, known)| known.as_ref().ok() != Some(&address)) {
-                places.push((machine, Ok(address)));
+        for (machine, address) in former.into_iter().chain(unnamed) {
+            let is_present = status_at(address).is_some() || senders.contains(&address);
+            if is_present && targets.iter().all(|(_, known)| known.as_ref().ok() != Some(&address))
+            {
+                targets.push((machine, Ok(address)));
             }
         }
         let mut others = Vec::new();
-        for (machine, address) in places {
+        for (machine, address) in targets {
             let address = address.map_err(|error| error.to_string());
             let has_sent = address.as_ref().is_ok_and(|address| senders.contains(address));
             let answer = address.as_ref().ok().and_then(|at| Some((*at, status_at(*at)?)));
@@ -249,16 +250,16 @@ impl<'a> Surveyor<'a> {
     }
 
     fn timing(&self) -> io::Result<Timing> {
-        let usual = Ok(Timing::from_heartbeat(USUAL_HEARTBEAT));
-        self.file.map_or(usual, ConfigFile::timing).map_err(io::Error::other)
+        let default = Ok(Timing::from_heartbeat(DEFAULT_HEARTBEAT));
+        self.file.map_or(default, ConfigFile::timing).map_err(io::Error::other)
     }
 }
 
-impl Places {
+impl Targets {
     fn addresses(&self) -> Vec<SocketAddr> {
         let others = self.others.iter().filter_map(|(_, address)| address.as_ref().ok());
-        let doubtful = self.doubtful.iter().map(|(_, address)| address);
-        others.chain(doubtful).chain(&self.own).copied().collect()
+        let former = self.former.iter().map(|(_, address)| address);
+        others.chain(former).chain(&self.own).copied().collect()
     }
 }
 
@@ -283,9 +284,11 @@ fn is_electing(survey: &Survey, limit: Ticks) -> bool {
 /// The addresses from which members send to this socket. Clients and blank nodes do not count.
 fn senders(socket: &UdpSocket, duration: Duration) -> io::Result<Vec<SocketAddr>> {
     // On Windows, a datagram that exceeds the buffer is an error.
-    let (begun, mut buffer, mut senders) = (Instant::now(), vec![0; 1 << 16], Vec::new());
-    while let Some(left) = duration.checked_sub(begun.elapsed()).filter(|left| !left.is_zero()) {
-        socket.set_read_timeout(Some(left))?;
+    let (started, mut buffer, mut senders) = (Instant::now(), vec![0; 1 << 16], Vec::new());
+    while let Some(remaining) =
+        duration.checked_sub(started.elapsed()).filter(|remaining| !remaining.is_zero())
+    {
+        socket.set_read_timeout(Some(remaining))?;
         match socket.recv_from(&mut buffer) {
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 break;
@@ -300,11 +303,11 @@ fn senders(socket: &UdpSocket, duration: Duration) -> io::Result<Vec<SocketAddr>
     Ok(senders)
 }
 
-/// How long a node that runs may take to answer. The question is repeated meanwhile.
+/// How long a running node may take to answer. The request is retried meanwhile.
 pub const PROBE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(250);
 /// Longer than the heartbeats and election timeouts of the profiles `lan` and `wan`.
 const MIN_LISTENING: Duration = Duration::from_secs(2);
-const USUAL_HEARTBEAT: Ticks = Ticks(50_000);
+const DEFAULT_HEARTBEAT: Ticks = Ticks(50_000);
 /// A vote may be split once or twice.
 const ELECTION_ROUNDS: u64 = 3;

@@ -1,4 +1,4 @@
-//! Lets the confined unit write to a data directory in another place than the usual one.
+//! Lets the confined unit write to a data directory other than the default one.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -18,7 +18,7 @@ pub fn grant(systemd: &Systemd, file: &ConfigFile) -> io::Result<()> {
         let path = systemd.directory().join(DROP_IN);
         fs::remove_file(&path).map_err(named(&path))?;
     }
-    // Another file's unit is confined only if its operator has seen to that.
+    // Another file's unit is confined only if its operator has configured that.
     let is_needed = match file.path == Path::new(SYSTEM_FILE) {
         true => file.data_dir != Path::new(SYSTEM_DATA),
         false => !is_writable(&unit_text(systemd, file)?, &file.data_dir),
