@@ -27,8 +27,8 @@ impl Notifier {
         let manager =
             socket.and_then(|name| Some((UnixDatagram::unbound().ok()?, address(&name).ok()?)));
         let number = |name: &str| env::var(name).ok()?.parse::<u64>().ok();
-        let is_meant = number("WATCHDOG_PID").is_none_or(|it| it == u64::from(os::process::id()));
-        let watchdog = number("WATCHDOG_USEC").filter(|_| is_meant && manager.is_some());
+        let is_for_us = number("WATCHDOG_PID").is_none_or(|it| it == u64::from(os::process::id()));
+        let watchdog = number("WATCHDOG_USEC").filter(|_| is_for_us && manager.is_some());
         Self { manager, watchdog: watchdog.map(|it| Duration::from_micros(it) / 3) }
     }
 
@@ -49,15 +49,15 @@ impl Notifier {
     /// Runs `start`, and extends the manager's timeout for it as long as this process uses the processor.
     /// A large store may take minutes to read, and a start that is killed only begins again.
     pub fn while_starting<T>(&self, start: impl FnOnce() -> T) -> T {
-        let used =
+        let cpu_time =
             || ClockId::CLOCK_PROCESS_CPUTIME_ID.now().map_or(Duration::ZERO, Duration::from);
-        self.extend_timeout_during(start, used, Duration::from_millis(500))
+        self.extend_timeout_during(start, cpu_time, Duration::from_millis(500))
     }
 
     fn extend_timeout_during<T>(
         &self,
         start: impl FnOnce() -> T,
-        mut used: impl FnMut() -> Duration + Send,
+        mut cpu_time: impl FnMut() -> Duration + Send,
         interval: Duration,
     ) -> T {
         if self.manager.is_none() {
@@ -66,9 +66,9 @@ impl Notifier {
         thread::scope(|scope| {
             let (_running, ended) = channel::<()>();
             let watch = move || {
-                let mut before = used();
+                let mut before = cpu_time();
                 while ended.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-                    let now = used();
+                    let now = cpu_time();
                     if now.saturating_sub(std::mem::replace(&mut before, now)) >= interval / 100 {
                         self.tell("EXTEND_TIMEOUT_USEC=90000000\nSTATUS=reading the stored data");
                     }
@@ -110,14 +110,14 @@ mod tests {
         let manager = Some((UnixDatagram::unbound().unwrap(), manager));
         let (tell, asked) = channel();
         let mut seconds = [0, 1, 1, 2].into_iter();
-        let used = move || {
+        let cpu_time = move || {
             let _ended = tell.send(());
             Duration::from_secs(seconds.next().unwrap_or(2))
         };
         let start = || asked.iter().take(6).count();
         Notifier { manager, watchdog: None }.extend_timeout_during(
             start,
-            used,
+            cpu_time,
             Duration::from_millis(1),
         );
         socket.set_nonblocking(true).unwrap();

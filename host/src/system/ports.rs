@@ -24,8 +24,8 @@ impl Port {
 }
 
 /// Claims the first free ports from `base`, excluding those of stopped nodes.
-pub fn free_ports(count: usize, base: u16, but: &[u16]) -> io::Result<Vec<Port>> {
-    let numbers = (base..=u16::MAX).filter(|number| !but.contains(number));
+pub fn free_ports(count: usize, base: u16, excluded: &[u16]) -> io::Result<Vec<Port>> {
+    let numbers = (base..=u16::MAX).filter(|number| !excluded.contains(number));
     let ports: Vec<_> = numbers.filter_map(|number| Port::claim(number).ok()).take(count).collect();
     if ports.len() < count {
         let why = format!("not started: fewer than {count} UDP ports are free at or above {base}");

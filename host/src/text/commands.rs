@@ -51,7 +51,7 @@ pub fn parse_integer_line(line: &str) -> Result<IntegerLine, LineError> {
 /// If one is missing or too long, or a quote is not closed.
 pub fn parse_set(rest: &str) -> Result<Encoded, LineError> {
     let (key, value) = split_set(rest)?;
-    check_short(&key, &value)?;
+    check_lengths(&key, &value)?;
     Ok(encode(&Command::Set { key: key.as_bytes(), value: value.as_bytes() }))
 }
 
@@ -91,7 +91,7 @@ pub fn set_option(word: &str) -> Option<&'static str> {
 }
 
 /// Checks the length limits that every version of the store accepts.
-fn check_short(key: &str, value: &str) -> Result<(), LineError> {
+fn check_lengths(key: &str, value: &str) -> Result<(), LineError> {
     if key.len() > MAX_KEY_BYTES {
         return Err(LineError::KeyTooLong { most: MAX_KEY_BYTES });
     }
@@ -107,7 +107,7 @@ fn check_short(key: &str, value: &str) -> Result<(), LineError> {
 /// If there is not exactly one word, it is too long, or a quote is not closed.
 pub fn parse_key(rest: &str, form: &'static str) -> Result<String, LineError> {
     let key = only_word(rest, form)?;
-    check_short(&key, "")?;
+    check_lengths(&key, "")?;
     Ok(key)
 }
 
@@ -140,7 +140,7 @@ pub fn is_numeric(word: &str) -> bool {
 /// Splits off the first word and trims the rest, including the invisible characters that come with
 /// pasted text.
 pub fn split_verb(line: &str) -> (&str, &str) {
-    let line = line.trim_matches(|it: char| it.is_whitespace() || UNSEEN.contains(&it));
+    let line = line.trim_matches(|it: char| it.is_whitespace() || INVISIBLE.contains(&it));
     let (verb, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
     (verb, rest.trim_start())
 }
@@ -273,8 +273,8 @@ pub fn parse_operand(rest: &str, form: &'static str) -> Result<Number<LIMIT_BYTE
 }
 
 fn parse_integer(text: &str) -> Result<BigInt, LineError> {
-    let wrong = || LineError::NotAnInteger(text.to_owned());
-    parse(&text.replace(MINUS_SIGNS, "-")).ok_or_else(wrong)
+    let invalid = || LineError::NotAnInteger(text.to_owned());
+    parse(&text.replace(MINUS_SIGNS, "-")).ok_or_else(invalid)
 }
 
 /// Encodes a command for the wire.
@@ -287,7 +287,7 @@ pub fn encode(command: &Command<'_>) -> Encoded {
 /// The largest encoded command: a key, a value and their framing.
 const MAX_COMMAND_BYTES: usize = MAX_KEY_BYTES + MAX_VALUE_BYTES + 16;
 const QUOTED_CHARACTERS: usize = 40;
-const UNSEEN: [char; 2] = ['\u{feff}', '\u{200b}'];
+const INVISIBLE: [char; 2] = ['\u{feff}', '\u{200b}'];
 const SIGNS: [char; 4] = ['-', '+', '\u{2212}', '\u{2013}'];
 /// The characters that web pages and word processors substitute for a minus sign.
 const MINUS_SIGNS: [char; 2] = ['\u{2212}', '\u{2013}'];

@@ -18,16 +18,16 @@ use crate::os::sync::OnceLock;
 use crate::os::{self, env};
 use queue::Queue;
 
-/// Starts logging at `level` if given, otherwise as `RUST_LOG` says, otherwise at `usual`.
-pub fn start(level: Option<LevelFilter>, usual: LevelFilter) {
+/// Starts logging at `level` if given, otherwise as `RUST_LOG` says, otherwise at `default`.
+pub fn start(level: Option<LevelFilter>, default: LevelFilter) {
     let mut builder = Builder::new();
     match (level, env::var("RUST_LOG")) {
         (None, Ok(filters)) => builder.parse_filters(&filters),
-        _ => builder.filter_level(level.unwrap_or(usual)),
+        _ => builder.filter_level(level.unwrap_or(default)),
     };
     let builder = builder.target(Target::Pipe(Box::new(Log))).format(|out, record| {
         let (time, message) = (os::date(), record.args().to_string());
-        writeln!(out, "[{}] - {} - {}", readable(time), record.level(), inert(&message))
+        writeln!(out, "[{}] - {} - {}", format_time(time), record.level(), inert(&message))
     });
     let logger = builder.build();
     let level = logger.filter();
@@ -37,10 +37,10 @@ pub fn start(level: Option<LevelFilter>, usual: LevelFilter) {
 /// Prints a panic only once the queue has drained. The default hook writes directly, and could block
 /// forever on a stalled reader.
 pub fn flush_before_panics() {
-    let usual = panic::take_hook();
+    let default = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         if flush() {
-            usual(info);
+            default(info);
         }
     }));
 }
@@ -75,13 +75,14 @@ fn enqueue(line: String, limit: Option<Duration>) {
 /// All messages pass through this, since paths, addresses and names in them come from outside. The
 /// escapes are JSON's, so a JSON document keeps its meaning.
 pub fn inert(text: &str) -> Cow<'_, str> {
-    let is_active = |letter: char| letter.is_control() && !['\n', '\t'].contains(&letter);
-    if !text.contains(is_active) {
+    let needs_escape =
+        |character: char| character.is_control() && !['\n', '\t'].contains(&character);
+    if !text.contains(needs_escape) {
         return text.into();
     }
-    let escape = |letter| match is_active(letter) {
-        true => format!("\\u{:04x}", u32::from(letter)),
-        false => letter.to_string(),
+    let escape = |character| match needs_escape(character) {
+        true => format!("\\u{:04x}", u32::from(character)),
+        false => character.to_string(),
     };
     text.chars().map(escape).collect::<String>().into()
 }
@@ -119,7 +120,7 @@ static SAY_LIMIT: OnceLock<Duration> = OnceLock::new();
 const LIMIT: Duration = Duration::from_secs(1);
 
 /// Formats a time as `2026-01-31 23:59:59,123`.
-fn readable(time: SystemTime) -> String {
+fn format_time(time: SystemTime) -> String {
     let time = UtcDateTime::from(time.max(UNIX_EPOCH));
     let (hour, minute, second, milli) = time.as_hms_milli();
     format!("{} {hour:02}:{minute:02}:{second:02},{milli:03}", time.date())
@@ -132,6 +133,6 @@ mod tests {
     #[test]
     fn a_time_has_a_space_and_a_comma() {
         let time = UNIX_EPOCH + Duration::from_millis(1_769_903_999_123);
-        assert_eq!(readable(time), "2026-01-31 23:59:59,123");
+        assert_eq!(format_time(time), "2026-01-31 23:59:59,123");
     }
 }

@@ -54,7 +54,7 @@ pub fn give_done(answer: &dyn fmt::Display) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             complain(format_args!("{why}; the command took effect"));
-            ExitCode::from(UNTOLD)
+            ExitCode::from(OUTPUT_FAILED)
         }
     }
 }
@@ -79,4 +79,4 @@ pub fn failed(why: impl fmt::Display) -> ExitCode {
 }
 
 /// The status of a command that took effect, but whose answer could not be written.
-const UNTOLD: u8 = 4;
+const OUTPUT_FAILED: u8 = 4;

@@ -121,8 +121,8 @@ pub mod real {
     pub fn wait_for_closed_stdout() {
         let output = stdout();
         // Without flags, `poll` reports only errors and hang-ups.
-        let mut ends = [PollFd::new(&output, PollFlags::empty())];
-        while let Ok(0) | Err(rustix::io::Errno::INTR) = poll(&mut ends, None) {}
+        let mut fds = [PollFd::new(&output, PollFlags::empty())];
+        while let Ok(0) | Err(rustix::io::Errno::INTR) = poll(&mut fds, None) {}
     }
 
     /// Makes the output file private, which a shell redirection creates world-readable.

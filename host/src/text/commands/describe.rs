@@ -41,8 +41,12 @@ pub fn printable(bytes: &[u8]) -> String {
     if !text.contains(char::is_control) {
         return text.into_owned();
     }
-    let shown = |letter: char| {
-        if letter.is_control() { letter.escape_default().to_string() } else { letter.to_string() }
+    let shown = |character: char| {
+        if character.is_control() {
+            character.escape_default().to_string()
+        } else {
+            character.to_string()
+        }
     };
     text.chars().map(shown).collect()
 }
@@ -66,7 +70,7 @@ fn render(command: &Command<'_>, has_values: bool) -> String {
             let parts = join(conditions.chain(operations));
             if parts.is_empty() { "change nothing".to_owned() } else { parts }
         }
-        Command::Lease { span } => format!("lease grant {}", in_words(span)),
+        Command::Lease { span } => format!("lease grant {}", format_millis(span)),
         Command::Release(LeaseId(id)) => format!("lease revoke {id}"),
         Command::Piece { offset, bytes, .. } => {
             format!("{} bytes of a value, at offset {offset}", bytes.len())
@@ -83,7 +87,7 @@ fn render(command: &Command<'_>, has_values: bool) -> String {
             format!("limit the store to {} keys and {} bytes", capacity.keys, capacity.bytes)
         }
         Command::Mvcc(body) => format!("etcd request of {} bytes", body.len()),
-        Command::LockLease { span } => format!("lease grant {} for a lock", in_words(span)),
+        Command::LockLease { span } => format!("lease grant {} for a lock", format_millis(span)),
         Command::Doubt => "limit all leases until they are renewed".to_owned(),
         Command::Confirm { leases } => {
             let leases: Vec<String> = leases.iter().map(|LeaseId(id)| id.to_string()).collect();
@@ -132,8 +136,8 @@ fn brief(value: &[u8]) -> String {
 }
 
 /// Formats a duration given in milliseconds.
-pub fn in_words(span: u64) -> String {
-    duration::format(Duration::from_millis(span))
+pub fn format_millis(milliseconds: u64) -> String {
+    duration::format(Duration::from_millis(milliseconds))
 }
 
 #[cfg(test)]

@@ -10,21 +10,21 @@ use std::borrow::Cow;
 pub fn split_word(text: &str) -> Result<(String, &str), char> {
     let (mut word, mut rest) = (String::new(), text.trim());
     let mut may_open = true;
-    while let Some(letter) = rest.chars().next().filter(|letter| !letter.is_whitespace()) {
-        let tail = rest.get(letter.len_utf8()..).unwrap_or_default();
-        let opens = letter == '"' || letter == '\'' && may_open;
-        if opens && let Some((quoted, after)) = split_quoted(tail, letter) {
+    while let Some(character) = rest.chars().next().filter(|character| !character.is_whitespace()) {
+        let tail = rest.get(character.len_utf8()..).unwrap_or_default();
+        let opens = character == '"' || character == '\'' && may_open;
+        if opens && let Some((quoted, after)) = split_quoted(tail, character) {
             word.push_str(&quoted);
             (rest, may_open) = (after, true);
         } else if opens && word.is_empty() {
-            return Err(letter);
-        } else if letter == '\\'
+            return Err(character);
+        } else if character == '\\'
             && let Some(escaped @ (' ' | '"' | '\'')) = tail.chars().next()
         {
             word.push(escaped);
             (rest, may_open) = (tail.get(1..).unwrap_or_default(), true);
         } else {
-            word.push(letter);
+            word.push(character);
             (rest, may_open) = (tail, false);
         }
     }
@@ -55,13 +55,13 @@ pub fn before_comment(line: &str, starts_comment: fn(&str) -> bool) -> &str {
 /// Splits at the closing quote.
 fn split_quoted(text: &str, quote: char) -> Option<(String, &str)> {
     let mut quoted = String::new();
-    let mut letters = text.chars();
-    while let Some(letter) = letters.next() {
-        if letter == quote {
-            return Some((quoted, letters.as_str()));
+    let mut chars = text.chars();
+    while let Some(character) = chars.next() {
+        if character == quote {
+            return Some((quoted, chars.as_str()));
         }
-        let is_escape = letter == '\\' && quote == '"' && letters.as_str().starts_with(ESCAPED);
-        quoted.push(if is_escape { letters.next()? } else { letter });
+        let is_escape = character == '\\' && quote == '"' && chars.as_str().starts_with(ESCAPED);
+        quoted.push(if is_escape { chars.next()? } else { character });
     }
     None
 }

@@ -47,8 +47,8 @@ impl Queue {
     /// If the thread cannot be spawned.
     pub fn new(output: impl Write + Send + 'static) -> io::Result<Self> {
         let shared = Arc::<Shared>::default();
-        let emptied = Arc::clone(&shared);
-        threads::spawn("log", move || emptied.write_to(output))?;
+        let writer = Arc::clone(&shared);
+        threads::spawn("log", move || writer.write_to(output))?;
         Ok(Self(shared))
     }
 
@@ -106,12 +106,12 @@ impl Shared {
         &self,
         state: MutexGuard<'_, State>,
         limit: Option<Duration>,
-        holds: impl Fn(&State) -> bool,
+        condition: impl Fn(&State) -> bool,
     ) -> bool {
         let limit = limit.unwrap_or(Duration::MAX);
-        let waited = self.written.wait_timeout_while(state, limit, |state| !holds(state));
+        let waited = self.written.wait_timeout_while(state, limit, |state| !condition(state));
         let (state, _) = waited.unwrap_or_else(PoisonError::into_inner);
-        holds(&state)
+        condition(&state)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
