@@ -79,7 +79,7 @@ impl Gateway {
     /// # Errors
     /// If one of them is unusable.
     pub fn check(settings: &Settings) -> io::Result<()> {
-        Access::new(settings, settings.are_local())?;
+        Access::new(settings, settings.is_loopback())?;
         certificate::open(settings, HTTP_1).map(drop)
     }
 
@@ -127,7 +127,7 @@ impl Gateway {
             };
             return Err(failed(io::Error::new(ErrorKind::PermissionDenied, why)));
         }
-        let access = Access::new(settings, settings.are_local())?;
+        let access = Access::new(settings, settings.is_loopback())?;
         let certificate = certificate::open(settings, alpn)?;
         let listener = TcpListener::bind(settings.listen).map_err(failed)?;
         listener.set_nonblocking(true)?;
@@ -160,8 +160,8 @@ impl Gateway {
         let connections = settings.shared_connections.clone();
         let connections = connections.unwrap_or_else(|| Connections::new(settings.connections));
         let slots = Arc::new(Slots::new(Arc::clone(&connections)));
-        let wanted = Arc::new(watch::Sender::new(false));
-        let ending = Ending { wanted, slots, timeout: limits.shutdown };
+        let requested = Arc::new(watch::Sender::new(false));
+        let ending = Ending { requested, slots, timeout: limits.shutdown };
         let frontend = Arc::new(Frontend {
             admission: protocol.as_ref().map_or_else(|| routes.admission(), |it| it.admission()),
             routes,
@@ -171,7 +171,7 @@ impl Gateway {
             connections,
             limits,
             certificate,
-            ending: ending.wanted.subscribe(),
+            ending: ending.requested.subscribe(),
         });
         runtime.spawn(accept(listener, Arc::clone(&ending.slots), Arc::clone(&frontend)));
         runtime.spawn(async move { frontend.access.watch(limits.reload / 4).await });
@@ -209,7 +209,7 @@ impl Drop for Gateway {
 /// A handle that shuts a gateway down gracefully.
 #[derive(Clone, Debug)]
 pub struct Ending {
-    wanted: Arc<watch::Sender<bool>>,
+    requested: Arc<watch::Sender<bool>>,
     slots: Arc<Slots>,
     timeout: Duration,
 }
@@ -217,9 +217,9 @@ pub struct Ending {
 impl Ending {
     /// Stops accepting connections, and waits up to a second for requests in progress.
     pub fn end(&self) {
-        self.wanted.send_replace(true);
+        self.requested.send_replace(true);
         let deadline = Instant::now() + self.timeout;
-        while !self.slots.are_free() && Instant::now() < deadline {
+        while !self.slots.are_all_free() && Instant::now() < deadline {
             thread::sleep(Duration::from_millis(2));
         }
     }

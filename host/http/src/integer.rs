@@ -66,8 +66,11 @@ fn routes(integer: Arc<dyn Integer>) -> Router {
         .route("/add", changed_by("add"))
         .route("/sub", changed_by("sub"))
         .route("/mul", changed_by("mul"))
-        .route("/get", get(async |State(integer): Shared| told(integer.value()).await))
-        .route("/get_status", get(async |State(integer): Shared| told(integer.status()).await))
+        .route("/get", get(async |State(integer): Shared| respond_with(integer.value()).await))
+        .route(
+            "/get_status",
+            get(async |State(integer): Shared| respond_with(integer.status()).await),
+        )
         .with_state(integer)
 }
 
@@ -84,21 +87,21 @@ async fn change(
     body: Bytes,
 ) -> Response {
     let Some(operand) = form::field(&headers, &body, "value") else {
-        return said(StatusCode::BAD_REQUEST, "the form has no field `value`");
+        return text_response(StatusCode::BAD_REQUEST, "the form has no field `value`");
     };
     let waiting = match integer.change(verb, operand.trim()) {
         Ok(waiting) => waiting,
-        Err(why) => return said(StatusCode::INTERNAL_SERVER_ERROR, &why),
+        Err(why) => return text_response(StatusCode::INTERNAL_SERVER_ERROR, &why),
     };
     match within_limit(waiting).await {
         // The exercise spells it so, and its users' scripts compare it.
         Ok(Changed::Done) => (StatusCode::OK, "commited").into_response(),
-        Ok(Changed::TooLarge(why)) => said(StatusCode::INTERNAL_SERVER_ERROR, &why),
+        Ok(Changed::TooLarge(why)) => text_response(StatusCode::INTERNAL_SERVER_ERROR, &why),
         Err(failure) => failed(failure),
     }
 }
 
-async fn told(waiting: Waiting<String>) -> Response {
+async fn respond_with(waiting: Waiting<String>) -> Response {
     within_limit(waiting).await.map_or_else(failed, IntoResponse::into_response)
 }
 
@@ -113,10 +116,10 @@ fn failed(failure: Failure) -> Response {
         Failure::Refused(_) => StatusCode::SERVICE_UNAVAILABLE,
         Failure::Unknown(_) => StatusCode::GATEWAY_TIMEOUT,
     };
-    said(status, &failure.to_string())
+    text_response(status, &failure.to_string())
 }
 
-fn said(status: StatusCode, why: &str) -> Response {
+fn text_response(status: StatusCode, why: &str) -> Response {
     (status, format!("{why}\n")).into_response()
 }
 

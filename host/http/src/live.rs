@@ -59,7 +59,7 @@ struct Carryover {
 impl Live {
     /// Creates a stream without subscribers.
     pub fn new() -> Arc<Self> {
-        let (events, state) = (broadcast::Sender::new(MAX_BEHIND), Mutex::default());
+        let (events, state) = (broadcast::Sender::new(MAX_LAG_EVENTS), Mutex::default());
         Arc::new(Self { events, state, started_us: now_us() })
     }
 
@@ -89,7 +89,7 @@ impl Live {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn tell(&self, event: Event) {
+    fn broadcast(&self, event: Event) {
         let mut state = self.state();
         match &event {
             Event::Cluster(object) => state.cluster = Some(Arc::clone(object)),
@@ -104,7 +104,7 @@ impl Live {
             }
         }
         // There may be no subscribers.
-        let _told = self.events.send(event);
+        let _sent = self.events.send(event);
     }
 
     fn is_watched(&self) -> bool {
@@ -124,6 +124,6 @@ impl Live {
 }
 
 /// How many events a slow browser may lag.
-const MAX_BEHIND: usize = 64;
+const MAX_LAG_EVENTS: usize = 64;
 const MAX_STORIES: usize = 32;
 const MAX_WATCHERS: usize = 64;

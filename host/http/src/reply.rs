@@ -103,8 +103,8 @@ impl From<CommandError> for Problem {
 }
 
 impl From<RequestError> for Problem {
-    fn from(trouble: RequestError) -> Self {
-        match trouble {
+    fn from(error: RequestError) -> Self {
+        match error {
             RequestError::Store(failed) => failed.into(),
             RequestError::Busy => Self::unavailable("too many requests wait for the cluster"),
             RequestError::NoClient(error) => {

@@ -14,8 +14,8 @@ use tokio::time::timeout;
 
 use super::sessions::{Loan, Sessions, TIMEOUT};
 
-/// The way to the cluster that a request has been given. It may hold one of few sessions, so keep it
-/// only while the cluster is being asked.
+/// A request's route to the cluster. It may hold one of the few sessions, so drop it as soon as the
+/// cluster has answered.
 pub struct Link<'a> {
     route: Route<'a>,
     /// Learns whether the cluster answers, if the link is for changes.
@@ -93,9 +93,9 @@ impl Transport for Link<'_> {
                 // The time limit of a long command starts again whenever its transfer advances.
                 let is_long =
                     matches!(&request, Request::Command { bytes, .. } if bytes.len() > SHORT_BYTES);
-                let patience = if is_long { Duration::MAX } else { STUCK_AFTER };
+                let limit = if is_long { Duration::MAX } else { STUCK_AFTER };
                 let stuck = |_| Err(StoreError::from(Failure::unknown(STUCK)).into());
-                timeout(patience, member.submit(self.limit, request)).await.unwrap_or_else(stuck)
+                timeout(limit, member.submit(self.limit, request)).await.unwrap_or_else(stuck)
             }
             Route::Session(loan) => loan.submit(self.limit, request).await,
         };

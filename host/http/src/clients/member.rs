@@ -32,9 +32,9 @@ impl Member {
     /// Whether it has a leader, or an election may be about to provide one.
     pub fn is_connected(&self) -> bool {
         let since = *self.leaderless_since.lock().unwrap_or_else(PoisonError::into_inner);
-        since.is_none_or(|since| since.elapsed() < ELECTION)
+        since.is_none_or(|since| since.elapsed() < ELECTION_GRACE)
     }
 }
 
 /// How long requests keep waiting at a member without a leader.
-const ELECTION: Duration = Duration::from_secs(1);
+const ELECTION_GRACE: Duration = Duration::from_secs(1);

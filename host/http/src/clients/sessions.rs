@@ -32,21 +32,21 @@ pub struct Sessions {
 struct Pooled {
     client: Client,
     /// The time of its last command. Without one it has no session in the cluster.
-    changed: Option<Instant>,
+    last_change: Option<Instant>,
 }
 
 /// A client that a request has borrowed. It returns to the pool once the request is over and no
 /// thread uses it any more.
-pub struct Loan(Arc<Mutex<Returning>>);
+pub struct Loan(Arc<Mutex<ReturnOnDrop>>);
 
-type Returning = DropGuard<Borrowed, fn(Borrowed)>;
+type ReturnOnDrop = DropGuard<Borrowed, fn(Borrowed)>;
 
 struct Borrowed {
     pooled: Pooled,
     /// Whether its commands are [changes](super::Clients::writer), which show if the cluster is down.
     is_for_changes: bool,
     /// Whether its session belongs to a token, so that it must not be reused.
-    is_spent: bool,
+    is_retired: bool,
     sessions: Arc<Sessions>,
     _permit: OwnedSemaphorePermit,
 }
@@ -83,25 +83,25 @@ impl Sessions {
             None => {
                 let mut session = self.backend.session().map_err(RequestError::NoClient)?;
                 session.limit_refusals(REFUSAL_LIMIT);
-                Pooled { client: Client::new(session), changed: None }
+                Pooled { client: Client::new(session), last_change: None }
             }
         };
         let borrowed = Borrowed {
             pooled,
             is_for_changes: is_change,
-            is_spent: false,
+            is_retired: false,
             sessions: Arc::clone(self),
             _permit: permit,
         };
-        Ok(Loan(Arc::new(Mutex::new(DropGuard::new(borrowed, Borrowed::give_back)))))
+        Ok(Loan(Arc::new(Mutex::new(DropGuard::new(borrowed, Borrowed::return_to_pool)))))
     }
 
     fn take(&self, is_change: bool) -> Option<Pooled> {
         let mut idle = lock(&self.idle);
         idle.retain_mut(|idle| !self.backend.is_outdated(idle.client.session()));
         // The most recently used one, so that the other sessions can expire.
-        let fitting = idle.iter().rposition(|idle| idle.changed.is_some() == is_change);
-        fitting.or(idle.len().checked_sub(1)).map(|position| idle.remove(position))
+        let preferred = idle.iter().rposition(|idle| idle.last_change.is_some() == is_change);
+        preferred.or(idle.len().checked_sub(1)).map(|position| idle.remove(position))
     }
 }
 
@@ -141,7 +141,7 @@ impl Loan {
     ) -> Result<T, E> {
         let shared = Arc::clone(&self.0);
         spawn_blocking(move || work(&mut lock(&shared))).await.unwrap_or_else(|error| {
-            lock(&self.0).is_spent = true;
+            lock(&self.0).is_retired = true;
             Err(StoreError::from(Failure::unknown(error.to_string())).into())
         })
     }
@@ -150,19 +150,19 @@ impl Loan {
 impl Borrowed {
     fn submit(&mut self, limit: Duration, request: Request) -> Result<Committed, CommandError> {
         let is_outage = self.is_for_changes && self.sessions.is_silent();
-        let is_doubtful = |changed: Instant| is_outage || changed.elapsed() > MAX_IDLE;
+        let needs_probe = |last_change: Instant| is_outage || last_change.elapsed() > MAX_IDLE;
         match request {
-            Request::Resume(_) => self.is_spent = true,
+            Request::Resume(_) => self.is_retired = true,
             // Its session may have been evicted, or the cluster may be down.
-            Request::Command { .. } if self.pooled.changed.is_some_and(is_doubtful) => {
+            Request::Command { .. } if self.pooled.last_change.is_some_and(needs_probe) => {
                 self.probe()?;
             }
             Request::Command { .. } => {}
         }
         self.pooled.client.session().limit(limit);
-        self.pooled.changed = Some(Instant::now());
+        self.pooled.last_change = Some(Instant::now());
         let result = complete(self.pooled.client.submit(request));
-        self.is_spent |= result.as_ref().is_err_and(|failed| failed.error.is_unknown());
+        self.is_retired |= result.as_ref().is_err_and(|failed| failed.error.is_unknown());
         if self.is_for_changes && result.is_ok() {
             self.sessions.set_silent(false);
         }
@@ -173,9 +173,9 @@ impl Borrowed {
     fn probe(&mut self) -> Result<(), StoreError> {
         // Locks work without the required copies, and so must their no-op. No lock has this key.
         let needs_copies = self.is_for_changes;
-        let nothing =
+        let no_op =
             if needs_copies { Command::Sum(0, 0) } else { Command::Delete { key: LOCK_PREFIX } };
-        let bytes = postcard::to_vec(&nothing).unwrap_or_default();
+        let bytes = postcard::to_vec(&no_op).unwrap_or_default();
         let client = &mut self.pooled.client;
         client.session().limit(PROBE_TIMEOUT);
         match complete(client.submit(Request::Command { bytes, epoch: None, needs_copies })) {
@@ -188,8 +188,8 @@ impl Borrowed {
         }
     }
 
-    fn give_back(self) {
-        if !self.is_spent {
+    fn return_to_pool(self) {
+        if !self.is_retired {
             lock(&self.sessions.idle).push(self.pooled);
         }
     }

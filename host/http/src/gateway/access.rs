@@ -181,7 +181,7 @@ impl Access {
 
     /// Waits until a condition holds. It is checked now, and after each change of the tokens.
     pub async fn until(&self, condition: impl Fn() -> bool) {
-        // This has the sender, so the channel cannot close.
+        // `self` owns the sender, so the channel cannot close.
         let _open = self.changes.subscribe().wait_for(|()| condition()).await.is_ok();
     }
 
@@ -312,9 +312,9 @@ fn needed_role<B>(request: &Request<B>) -> Option<Role> {
 /// The hosts that a request names; HTTP/1.0 may name none. A malformed one matches nothing.
 fn host<B>(request: &Request<B>) -> Vec<Authority> {
     let read = |value: &HeaderValue| Authority::try_from(value.as_bytes()).ok();
-    let nobody = || Authority::from_static("invalid.");
+    let invalid = || Authority::from_static("invalid.");
     let named = request.headers().get_all(header::HOST).iter();
-    let named = named.map(|value| read(value).unwrap_or_else(nobody));
+    let named = named.map(|value| read(value).unwrap_or_else(invalid));
     request.uri().authority().cloned().into_iter().chain(named).collect()
 }
 

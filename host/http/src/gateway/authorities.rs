@@ -30,7 +30,7 @@ use crate::expiry::Expiry;
 /// The content of the file with the authorities.
 #[derive(Debug)]
 pub struct Authorities {
-    each: Vec<Authority>,
+    authorities: Vec<Authority>,
     names: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -72,7 +72,7 @@ impl Authorities {
         provider: &Arc<CryptoProvider>,
     ) -> io::Result<Self> {
         let algorithms = provider.signature_verification_algorithms;
-        let (mut each, mut names) = (Vec::new(), Vec::new());
+        let (mut authorities, mut names) = (Vec::new(), Vec::new());
         let parsed: Vec<_> = certificates.iter().map(x509::parse).collect();
         for (certificate, old) in certificates.iter().zip(&parsed) {
             let renewal = |new| x509::renewal_start(new, old.as_ref()?);
@@ -92,9 +92,9 @@ impl Authorities {
             if let Some(flaw) = flaw(certificate, &algorithms).filter(|_| !authority.is_renewed()) {
                 warn!("{}: the authority {:?} {flaw}", path.display(), x509::subject(certificate));
             }
-            each.push(authority);
+            authorities.push(authority);
         }
-        Ok(Self { each, names, algorithms })
+        Ok(Self { authorities, names, algorithms })
     }
 
     /// Checks that an authority that is valid now has issued a client's certificate.
@@ -103,47 +103,51 @@ impl Authorities {
     /// If none has, or the certificate is not valid.
     pub fn verify(
         &self,
-        own: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Refusal> {
         let is_usable = |der| has_usable_key(der, &self.algorithms);
         let mut found =
             (CertificateFault::UnknownAuthority, CertificateError::UnknownIssuer.into());
-        for Authority { verifier, validity, has_usable_key, .. } in &self.each {
-            match verifier.verify_client_cert(own, intermediates, now) {
+        for Authority { verifier, validity, has_usable_key, .. } in &self.authorities {
+            match verifier.verify_client_cert(end_entity, intermediates, now) {
                 Ok(_) if validity.is_none_or(|it| it.contains(now)) => return Ok(()),
                 Ok(_) => {
                     found = (CertificateFault::InvalidAuthority, CertificateError::Expired.into());
                 }
-                // The issuer is a namesake with another kind of key.
+                // The issuer has the same name, but another kind of key.
                 Err(rustls::Error::InvalidCertificate(
                     CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
                 )) if *has_usable_key && intermediates.iter().all(is_usable) => {}
                 Err(error) if found.0 == CertificateFault::UnknownAuthority => {
-                    found = (fault(own, &error, now), error);
+                    found = (fault(end_entity, &error, now), error);
                 }
                 Err(_) => {}
             }
         }
-        Err(Refusal { subject: x509::subject(own), fault: found.0, error: found.1 })
+        Err(Refusal { subject: x509::subject(end_entity), fault: found.0, error: found.1 })
     }
 
     /// The first expiry of an authority that has no renewal in the file.
     pub fn first_expiry(&self) -> Option<Expiry> {
-        let last = self.each.iter().filter(|it| !it.is_renewed());
+        let last = self.authorities.iter().filter(|it| !it.is_renewed());
         last.filter_map(|it| Some(Expiry(it.validity?.end))).min()
     }
 
     /// When each authority expires, in seconds since 1970.
-    pub fn ends(&self) -> impl Iterator<Item = u64> {
-        self.each.iter().filter_map(|it| Some(it.validity?.end))
+    pub fn expiries(&self) -> impl Iterator<Item = u64> {
+        self.authorities.iter().filter_map(|it| Some(it.validity?.end))
     }
 }
 
-fn fault(own: &CertificateDer<'_>, error: &rustls::Error, now: UnixTime) -> CertificateFault {
+fn fault(
+    end_entity: &CertificateDer<'_>,
+    error: &rustls::Error,
+    now: UnixTime,
+) -> CertificateFault {
     use CertificateError as E;
-    let parsed = x509::parse(own);
+    let parsed = x509::parse(end_entity);
     let fields = parsed.as_ref().map(Certificate::tbs_certificate);
     if fields.is_some_and(|it| it.version() == Version::V1) {
         return CertificateFault::Version1;
@@ -156,7 +160,7 @@ fn fault(own: &CertificateDer<'_>, error: &rustls::Error, now: UnixTime) -> Cert
     match error {
         // The dates at fault are an intermediate's.
         E::Expired | E::ExpiredContext { .. } | E::NotValidYet | E::NotValidYetContext { .. }
-            if Validity::of(own).is_some_and(|it| it.contains(now)) =>
+            if Validity::of(end_entity).is_some_and(|it| it.contains(now)) =>
         {
             CertificateFault::InvalidAuthority
         }
@@ -183,7 +187,7 @@ fn flaw(der: &CertificateDer<'_>, algorithms: &WebPkiSupportedAlgorithms) -> Opt
     } else if !Validity::of(der)?.contains(UnixTime::now()) {
         Some("admits nobody now: it has expired, or is not valid yet")
     } else if fields.subject() == fields.issuer()
-        && !usable.any(|it| is(certificate.signature_algorithm(), it.signature_alg_id()))
+        && !usable.any(|it| is_algorithm(certificate.signature_algorithm(), it.signature_alg_id()))
     {
         Some(
             "has signed itself with an unsupported algorithm, and certificates that it signs that \
@@ -194,7 +198,7 @@ fn flaw(der: &CertificateDer<'_>, algorithms: &WebPkiSupportedAlgorithms) -> Opt
     }
 }
 
-/// True if that is unknown.
+/// Whether its key has a supported algorithm. True if it cannot be parsed.
 fn has_usable_key(der: &CertificateDer<'_>, algorithms: &WebPkiSupportedAlgorithms) -> bool {
     x509::parse(der).is_none_or(|it| algorithms_for(&it, algorithms).next().is_some())
 }
@@ -205,14 +209,14 @@ fn algorithms_for(
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> impl Iterator<Item = &'static dyn SignatureVerificationAlgorithm> {
     let key = certificate.tbs_certificate().subject_public_key_info();
-    let is_short = is(&key.algorithm, alg_id::RSA_ENCRYPTION)
+    let is_short = is_algorithm(&key.algorithm, alg_id::RSA_ENCRYPTION)
         && key.subject_public_key.raw_bytes().len() < MIN_RSA_BYTES;
     let all = algorithms.all.iter().copied();
-    all.filter(move |it| !is_short && is(&key.algorithm, it.public_key_alg_id()))
+    all.filter(move |it| !is_short && is_algorithm(&key.algorithm, it.public_key_alg_id()))
 }
 
 /// rustls omits the two bytes that start the sequence.
-fn is(algorithm: &AlgorithmIdentifierOwned, id: AlgorithmIdentifier) -> bool {
+fn is_algorithm(algorithm: &AlgorithmIdentifierOwned, id: AlgorithmIdentifier) -> bool {
     algorithm.to_der().is_ok_and(|der| der.get(2..) == Some(id.as_ref()))
 }
 
@@ -225,10 +229,14 @@ pub struct Verifier {
 
 impl Verifier {
     /// Keeps the reason why a client could not prove that it has its certificate's key.
-    fn refuse_signature(&self, own: &CertificateDer<'_>, error: rustls::Error) -> rustls::Error {
-        let is_usable = has_usable_key(own, &self.authorities.algorithms);
+    fn refuse_signature(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        error: rustls::Error,
+    ) -> rustls::Error {
+        let is_usable = has_usable_key(end_entity, &self.authorities.algorithms);
         let fault = if is_usable { CertificateFault::Other } else { CertificateFault::Algorithm };
-        self.refuse(Refusal { subject: x509::subject(own), fault, error })
+        self.refuse(Refusal { subject: x509::subject(end_entity), fault, error })
     }
 
     fn refuse(&self, refusal: Refusal) -> rustls::Error {
@@ -248,11 +256,11 @@ impl ClientCertVerifier for Verifier {
 
     fn verify_client_cert(
         &self,
-        own: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        match self.authorities.verify(own, intermediates, now) {
+        match self.authorities.verify(end_entity, intermediates, now) {
             Ok(()) => Ok(ClientCertVerified::assertion()),
             Err(refusal) => Err(self.refuse(refusal)),
         }
@@ -261,21 +269,21 @@ impl ClientCertVerifier for Verifier {
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        own: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, own, signature, &self.authorities.algorithms)
-            .map_err(|error| self.refuse_signature(own, error))
+        verify_tls12_signature(message, end_entity, signature, &self.authorities.algorithms)
+            .map_err(|error| self.refuse_signature(end_entity, error))
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        own: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, own, signature, &self.authorities.algorithms)
-            .map_err(|error| self.refuse_signature(own, error))
+        verify_tls13_signature(message, end_entity, signature, &self.authorities.algorithms)
+            .map_err(|error| self.refuse_signature(end_entity, error))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

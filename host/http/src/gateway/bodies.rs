@@ -110,7 +110,7 @@ impl Bodies {
             return Ok(Default::default());
         }
         let collected = self.collect(body, limit, parts, admitted);
-        timeout(self.limits.body, collected).await.map_err(|_| slow())?
+        timeout(self.limits.body, collected).await.map_err(|_| too_slow())?
     }
 
     async fn collect(
@@ -130,9 +130,9 @@ impl Bodies {
         // Once memory is reserved: the length that counts as progress, and when it is due.
         let (mut goal, mut due) = (0, None);
         while let Some(frame) = self.next_frame(&mut body, &mut due).await? {
-            let broken =
+            let read_error =
                 |error| Problem::new(StatusCode::BAD_REQUEST, format!("the body: {error}"));
-            let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
+            let Ok(data) = frame.map_err(read_error)?.into_data() else { continue };
             let length = bytes.len() + data.len();
             if length > limit {
                 return Err(too_long());
@@ -143,7 +143,8 @@ impl Bodies {
             // All at once, because half-read bodies could block each other. And only now, so that
             // a mere Content-Length reserves nothing.
             if !is_short && reservation.bytes() == 0 {
-                reservation = self.reserve_request(expected, parts).await.ok_or_else(full)?;
+                reservation =
+                    self.reserve_request(expected, parts).await.ok_or_else(out_of_memory)?;
                 // Commands may have piled up during the wait.
                 admitted.hold_body(length, WAITING_BODY_BYTES)?;
                 bytes.reserve_exact(expected - bytes.len());
@@ -179,7 +180,7 @@ impl Bodies {
         loop {
             match timeout_at(*due, &mut frame).await {
                 Ok(frame) => return Ok(frame),
-                Err(_) if self.requests.is_contended() => return Err(slow()),
+                Err(_) if self.requests.is_contended() => return Err(too_slow()),
                 Err(_) => *due = Instant::now() + self.limits.stall,
             }
         }
@@ -230,9 +231,9 @@ impl Bodies {
         self.budget(lane).try_raise(part, claim, bytes)
     }
 
-    /// Whether somebody waits for the memory that this connection holds in a lane. A stream would
-    /// wait for ever, so those of the connection itself count too.
-    pub fn is_wanted(&self, lane: Lane, parts: &Parts) -> bool {
+    /// Whether a request waits for the memory that this connection holds in a lane. A stream would
+    /// wait forever, so the connection's own streams count too.
+    pub fn is_contended(&self, lane: Lane, parts: &Parts) -> bool {
         self.budget(lane).is_contended()
             || lane == Lane::Streams && parts.streams.part.is_contended()
     }
@@ -267,7 +268,7 @@ impl Bodies {
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + self.limits.queue);
             match timeout_at(deadline, self.responses.reserve(length)).await {
                 Ok(reserved) => reservation = reserved,
-                Err(_) => return full().into_response(),
+                Err(_) => return out_of_memory().into_response(),
             }
         }
     }
@@ -283,11 +284,11 @@ async fn counted(response: Response<Body>, length: usize, share: Reservation) ->
     }
 }
 
-fn slow() -> Problem {
+fn too_slow() -> Problem {
     Problem::new(StatusCode::REQUEST_TIMEOUT, "the request's body came too slowly")
 }
 
-fn full() -> Problem {
+fn out_of_memory() -> Problem {
     Problem::unavailable("too many long values are in transit to or from slow clients")
 }
 

@@ -39,7 +39,7 @@ pub struct Encryption {
     alpn: Vec<Vec<u8>>,
 }
 
-/// The two are loaded apart, so that a bad key does not keep a removed authority in use.
+/// The two are loaded separately, so that a bad key does not keep a removed authority in use.
 pub struct Files {
     identity: Watched<Identity>,
     authorities: Option<Watched<Authorities>>,
@@ -55,7 +55,7 @@ impl Encryption {
         stream: TcpStream,
         from: SocketAddr,
     ) -> Result<(TlsStream<TcpStream>, Option<ClientCertificate>), (Error, TcpStream)> {
-        let (identity, begun) = (self.files.identity.value(), UnixTime::now());
+        let (identity, started) = (self.files.identity.value(), UnixTime::now());
         let authorities = self.files.authorities();
         let verifier = authorities
             .clone()
@@ -70,7 +70,7 @@ impl Encryption {
         }
         let stream = accepted?;
         let chain = stream.get_ref().1.peer_certificates().zip(authorities);
-        let client = chain.and_then(|(chain, it)| ClientCertificate::new(from, chain, it, begun));
+        let client = chain.and_then(|(chain, it)| ClientCertificate::new(from, chain, it, started));
         Ok((stream, client))
     }
 
@@ -97,7 +97,7 @@ impl Encryption {
 
     /// Waits until a connected client's certificate is no longer admitted. Closing the connection
     /// then ends its streams too, and makes the client load a renewed certificate.
-    pub async fn lapsed(&self, mut client: ClientCertificate, interval: Duration) {
+    pub async fn until_invalid(&self, mut client: ClientCertificate, interval: Duration) {
         let mut listed = client.list_in(&self.clients, UnixTime::now());
         while let Some(authorities) = self.files.authorities() {
             match client.check(&authorities, UnixTime::now()) {

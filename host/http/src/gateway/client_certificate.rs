@@ -15,7 +15,7 @@ use crate::expiry::Expiry;
 /// A chain that passed a handshake.
 pub struct ClientCertificate {
     pub from: SocketAddr,
-    own: CertificateDer<'static>,
+    end_entity: CertificateDer<'static>,
     intermediates: Vec<CertificateDer<'static>>,
     /// The authorities of the last check, and the last second for which its result holds.
     checked: (Arc<Authorities>, u64),
@@ -49,10 +49,10 @@ impl ClientCertificate {
         authorities: Arc<Authorities>,
         since: UnixTime,
     ) -> Option<Self> {
-        let (own, intermediates) = chain.split_first()?;
-        let end = next_end(chain.iter(), &authorities, since);
-        let (own, intermediates) = (own.clone(), intermediates.to_vec());
-        Some(Self { from, own, intermediates, checked: (authorities, end) })
+        let (end_entity, intermediates) = chain.split_first()?;
+        let end = next_expiry(chain.iter(), &authorities, since);
+        let (end_entity, intermediates) = (end_entity.clone(), intermediates.to_vec());
+        Some(Self { from, end_entity, intermediates, checked: (authorities, end) })
     }
 
     /// Verifies the chain again if the authorities have changed, or any certificate has expired.
@@ -67,8 +67,9 @@ impl ClientCertificate {
     ) -> Result<bool, Refusal> {
         let is_due = !Arc::ptr_eq(authorities, &self.checked.0) || now.as_secs() > self.checked.1;
         if is_due {
-            authorities.verify(&self.own, &self.intermediates, now)?;
-            let end = next_end(self.intermediates.iter().chain([&self.own]), authorities, now);
+            authorities.verify(&self.end_entity, &self.intermediates, now)?;
+            let end =
+                next_expiry(self.intermediates.iter().chain([&self.end_entity]), authorities, now);
             self.checked = (Arc::clone(authorities), end);
         }
         Ok(is_due)
@@ -85,27 +86,28 @@ impl ClientCertificate {
         let is_needed = |(end, _): &(u64, &CertificateDer<'_>)| {
             let mut later = self.intermediates.clone();
             later.retain(|der| Validity::of(der).is_none_or(|it| it.end > *end));
-            self.checked.0.verify(&self.own, &later, now).is_err()
+            self.checked.0.verify(&self.end_entity, &later, now).is_err()
         };
-        let own = long_lived(&self.own);
+        let end_entity = long_lived(&self.end_entity);
         let intermediates =
             self.intermediates.iter().take(MAX_INTERMEDIATES).filter_map(long_lived);
-        let earlier = intermediates.filter(|(end, _)| own.is_none_or(|(own, _)| *end < own));
-        let (end, der) = earlier.filter(is_needed).chain(own).min_by_key(|(end, _)| *end)?;
-        let intermediate = (*der != self.own).then(|| x509::subject(der));
-        Some(expiries.add(Expiry(end), x509::subject(&self.own), intermediate))
+        let earlier = intermediates
+            .filter(|(end, _)| end_entity.is_none_or(|(end_entity, _)| *end < end_entity));
+        let (end, der) = earlier.filter(is_needed).chain(end_entity).min_by_key(|(end, _)| *end)?;
+        let intermediate = (*der != self.end_entity).then(|| x509::subject(der));
+        Some(expiries.add(Expiry(end), x509::subject(&self.end_entity), intermediate))
     }
 }
 
 /// The first expiry from `now` on. A certificate whose dates cannot be read may expire at any time.
-fn next_end<'a>(
+fn next_expiry<'a>(
     chain: impl Iterator<Item = &'a CertificateDer<'static>>,
     authorities: &Authorities,
     now: UnixTime,
 ) -> u64 {
     let now = now.as_secs();
     let ends = chain.map(|der| Validity::of(der).map_or(now, |it| it.end));
-    ends.chain(authorities.ends()).filter(|end| *end >= now).min().unwrap_or(now)
+    ends.chain(authorities.expiries()).filter(|end| *end >= now).min().unwrap_or(now)
 }
 
 impl Expiries {

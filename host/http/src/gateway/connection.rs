@@ -34,10 +34,10 @@ pub async fn serve(stream: TcpStream, from: SocketAddr, claim: SlotGuard, fronte
     let served = async {
         let Some((stream, client)) = encrypted(stream, from, &frontend).await else { return };
         let exchange = exchange(stream, client.as_ref().map(|_| Certified), &claim.slot, &frontend);
-        let lapsed = async {
+        let until_invalid = async {
             match client.zip(frontend.certificate.as_ref()) {
                 Some((client, encryption)) => {
-                    encryption.lapsed(client, frontend.limits.reload).await;
+                    encryption.until_invalid(client, frontend.limits.reload).await;
                 }
                 None => pending().await,
             }
@@ -45,7 +45,7 @@ pub async fn serve(stream: TcpStream, from: SocketAddr, claim: SlotGuard, fronte
         select! {
             // A slow handshake may have outlasted its certificate.
             biased;
-            () = lapsed => {}
+            () = until_invalid => {}
             () = exchange => {}
         }
     };
@@ -97,14 +97,14 @@ async fn exchange(
         }
         () = frontend.ended() => {
             Pin::new(&mut connection).graceful_shutdown();
-            let moment = if slot.is_answering() { frontend.limits.shutdown } else { BRIEF_LINGER };
-            timeout(moment, &mut connection).await.unwrap_or(Ok(()))
+            let grace = if slot.is_answering() { frontend.limits.shutdown } else { BRIEF_LINGER };
+            timeout(grace, &mut connection).await.unwrap_or(Ok(()))
         }
     };
     let rest = connection.into_parts();
     let mut stream = rest.io.into_inner();
     if result.is_err_and(|error| error.is_timeout()) && !rest.read_buf.is_empty() {
-        let _gone = stream.write_all(message(LATE).as_bytes()).await;
+        let _result = stream.write_all(message(HEAD_TIMEOUT_RESPONSE).as_bytes()).await;
     }
     linger(stream, if frontend.is_ending() { BRIEF_LINGER } else { LINGER }).await;
 }
@@ -117,12 +117,12 @@ async fn encrypted(
 ) -> Option<(Box<dyn Stream>, Option<ClientCertificate>)> {
     let Some(encryption) = &frontend.certificate else { return Some((Box::new(stream), None)) };
     let mut first = [0];
-    timeout(HANDSHAKE, stream.peek(&mut first)).await.ok()?.ok()?;
+    timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first)).await.ok()?.ok()?;
     if first != [TLS_HANDSHAKE] {
-        refuse(stream, PLAIN).await;
+        refuse(stream, HTTPS_REQUIRED_RESPONSE).await;
         return None;
     }
-    match timeout(HANDSHAKE, encryption.accept(stream, from)).await.ok()? {
+    match timeout(HANDSHAKE_TIMEOUT, encryption.accept(stream, from)).await.ok()? {
         Ok((stream, client)) => Some((Box::new(stream), client)),
         Err((error, stream)) => {
             debug!("the TLS handshake with {from} fails: {error}");
@@ -135,7 +135,7 @@ async fn encrypted(
 
 /// Tells a client that there are too many connections. It reads the request first, because an
 /// `EventSource` needs a different response to keep retrying.
-pub async fn turn_away(stream: TcpStream) {
+pub async fn reject_overload(stream: TcpStream) {
     let service = service_fn(|request: Request<Incoming>| {
         let problem = refusal(request.uri().path(), Problem::unavailable("too many connections"));
         ready(Ok::<_, Infallible>(events::respond(request.headers(), Err(problem))))
@@ -152,7 +152,7 @@ pub async fn turn_away(stream: TcpStream) {
 
 /// Sends a fixed response, and closes the connection.
 async fn refuse(mut stream: TcpStream, why: &str) {
-    let _gone = timeout(LINGER, stream.write_all(message(why).as_bytes())).await;
+    let _result = timeout(LINGER, stream.write_all(message(why).as_bytes())).await;
     linger(stream, LINGER).await;
 }
 
@@ -167,7 +167,7 @@ fn message(parts: &str) -> String {
 
 /// Drains the input before closing. Otherwise the reset could discard the response.
 async fn linger(mut stream: impl Stream, duration: Duration) {
-    let _time = timeout(duration, async {
+    let _timed_out = timeout(duration, async {
         let mut rest = [0; 1024];
         if stream.shutdown().await.is_ok() {
             while let Ok(1..) = stream.read(&mut rest).await {}
@@ -178,9 +178,11 @@ async fn linger(mut stream: impl Stream, duration: Duration) {
 
 /// The first byte that a TLS client sends.
 const TLS_HANDSHAKE: u8 = 22;
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const LINGER: Duration = Duration::from_secs(1);
 /// Enough for data that is already in flight.
 const BRIEF_LINGER: Duration = Duration::from_millis(20);
-const LATE: &str = "408 Request Timeout\r\n\n{\"error\":\"the request's head came too slowly\"}";
-const PLAIN: &str = "400 Bad Request\r\n\n{\"error\":\"this port speaks HTTPS: use https://\"}";
+const HEAD_TIMEOUT_RESPONSE: &str =
+    "408 Request Timeout\r\n\n{\"error\":\"the request's head came too slowly\"}";
+const HTTPS_REQUIRED_RESPONSE: &str =
+    "400 Bad Request\r\n\n{\"error\":\"this port speaks HTTPS: use https://\"}";

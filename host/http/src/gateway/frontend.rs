@@ -48,7 +48,7 @@ impl Frontend {
     /// Waits until shutdown begins.
     pub async fn ended(&self) {
         let mut ending = self.ending.clone();
-        let _gone = ending.wait_for(|is_wanted| *is_wanted).await;
+        let _result = ending.wait_for(|is_requested| *is_requested).await;
     }
 
     pub fn is_ending(&self) -> bool {

@@ -11,7 +11,7 @@ use tokio::select;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::connection::{self, turn_away};
+use super::connection::{self, reject_overload};
 use super::frontend::Frontend;
 use super::slots::Slots;
 
@@ -37,7 +37,7 @@ pub async fn accept(
                 if std::mem::take(&mut is_failing) {
                     info!("HTTP takes connections again");
                 }
-                take(stream, from, &slots, &frontend, &refusals);
+                dispatch(stream, from, &slots, &frontend, &refusals);
             }
             Err(error) if is_connection_error(error.kind()) => {}
             Err(error) => {
@@ -46,13 +46,13 @@ pub async fn accept(
                 }
                 // File descriptors may have run out, and the node needs some too.
                 slots.evict_idle();
-                sleep(PAUSE).await;
+                sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
 }
 
-fn take(
+fn dispatch(
     stream: TcpStream,
     from: SocketAddr,
     slots: &Arc<Slots>,
@@ -60,14 +60,14 @@ fn take(
     refusals: &Arc<Semaphore>,
 ) {
     // Responses are written whole, and events must not be delayed.
-    let _slower = stream.set_nodelay(true);
+    let _result = stream.set_nodelay(true);
     if let Some(claim) = slots.claim() {
         tokio::spawn(connection::serve(stream, from, claim, Arc::clone(frontend)));
     } else if let Ok(slot) = Arc::clone(refusals).try_acquire_owned()
         && !frontend.is_encrypted()
     {
         tokio::spawn(async move {
-            turn_away(stream).await;
+            reject_overload(stream).await;
             drop(slot);
         });
     }
@@ -85,6 +85,6 @@ const fn is_connection_error(kind: ErrorKind) -> bool {
 }
 
 /// The delay before accepting again after running out of files or memory.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// The maximum number of excess connections being sent an error. Others are just closed.
 const MAX_REFUSALS: usize = 64;

@@ -76,7 +76,7 @@ impl Peer {
         loop {
             self.parts.holdings(lane).stalled(self.frontend.limits.stall).await;
             let is_full = lane == Lane::Responses && self.frontend.admission.is_full();
-            if is_full || self.frontend.bodies.is_wanted(lane, &self.parts) {
+            if is_full || self.frontend.bodies.is_contended(lane, &self.parts) {
                 return;
             }
         }

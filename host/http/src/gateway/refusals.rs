@@ -37,10 +37,10 @@ impl Refusals {
         }
     }
 
-    /// The limit per address keeps one stranger from hiding the others' lines.
+    /// The limit per address keeps one client from crowding out the others' lines.
     fn is_new(&self, client: Client, now: Instant) -> bool {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
-        logged.retain(|(_, at)| now.duration_since(*at) < PAUSE);
+        logged.retain(|(_, at)| now.duration_since(*at) < LOG_INTERVAL);
         let is_new = logged.len() < MAX_LINES
             && logged.iter().all(|(known, _)| *known != client)
             && logged.iter().filter(|((ip, ..), _)| *ip == client.0).count()
@@ -71,7 +71,7 @@ impl fmt::Display for Refusal {
     }
 }
 
-const PAUSE: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_LINES: usize = 32;
 const MAX_LINES_PER_ADDRESS: usize = 4;
 
@@ -89,6 +89,6 @@ mod tests {
         assert_eq!((0..100).filter(|_| is_logged(0, 0, start)).count(), 1);
         assert_eq!((0..100).filter(|name| is_logged(1, *name, start)).count(), 4);
         assert_eq!((2..100).filter(|host| is_logged(*host, 0, start)).count(), 32 - 5);
-        assert!(is_logged(0, 0, start + PAUSE));
+        assert!(is_logged(0, 0, start + LOG_INTERVAL));
     }
 }

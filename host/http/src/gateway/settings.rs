@@ -58,7 +58,7 @@ impl Settings {
     }
 
     /// Whether the address is on loopback.
-    pub(super) fn are_local(&self) -> bool {
+    pub(super) fn is_loopback(&self) -> bool {
         self.listen.ip().to_canonical().is_loopback()
     }
 
@@ -68,7 +68,7 @@ impl Settings {
     /// # Errors
     /// What it lacks.
     pub fn check_exposure(&self) -> Result<(), Lack> {
-        if self.are_local() {
+        if self.is_loopback() {
             return Ok(());
         }
         let has_credential =

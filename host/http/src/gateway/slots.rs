@@ -99,7 +99,7 @@ impl Slots {
         self.lock().evict_idle().is_some()
     }
 
-    pub fn are_free(&self) -> bool {
+    pub fn are_all_free(&self) -> bool {
         self.open.load(Ordering::Relaxed) == 0
     }
 

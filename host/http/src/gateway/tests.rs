@@ -163,7 +163,7 @@ fn a_client_that_does_not_take_its_answer_is_closed() {
     stuck.write_all(b"GET /long HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
     stuck.read_exact(&mut [0; 12]).unwrap();
     let start = Instant::now();
-    while !gateway.ending.slots.are_free() {
+    while !gateway.ending.slots.are_all_free() {
         assert!(start.elapsed() < Duration::from_secs(20), "it holds its place");
         std::thread::sleep(Duration::from_millis(10));
     }

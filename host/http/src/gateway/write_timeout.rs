@@ -61,7 +61,7 @@ impl WriteTimeout {
             return Poll::Ready(Ok(written));
         }
         let Limits { answer, stall, .. } = self.frontend.limits;
-        // A protocol's holdings tell whose memory is wanted, which a write does not.
+        // With a protocol, its holdings show whose memory is contended. A write alone cannot.
         let is_long = bytes > SHORT_BYTES && self.holdings.is_empty();
         let interval = if is_long { stall.min(answer) } else { answer };
         let Stall { since, next_check: timer, .. } = self.stall.get_or_insert_with(|| Stall {

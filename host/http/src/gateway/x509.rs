@@ -44,7 +44,7 @@ pub fn renewal_start(new: &Certificate, old: &Certificate) -> Option<u64> {
     (is_same && next.end > last.end).then_some(next.start)
 }
 
-/// The subject for a log line, which is cut since a stranger may have chosen it.
+/// The subject for a log line, truncated since it is untrusted.
 pub fn subject(der: &CertificateDer<'_>) -> String {
     let subject = parse(der).map(|it| it.tbs_certificate().subject().to_string());
     subject.unwrap_or_default().chars().take(MAX_SUBJECT_CHARS).collect()

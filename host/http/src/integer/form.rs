@@ -13,14 +13,14 @@ pub fn field(headers: &HeaderMap, body: &[u8], name: &str) -> Option<String> {
         }
         "multipart/form-data" => {
             let boundary = parameters.split(';').find_map(|it| it.trim().strip_prefix("boundary="));
-            in_parts(&String::from_utf8_lossy(body), boundary?.trim_matches('"'), name)
+            multipart_field(&String::from_utf8_lossy(body), boundary?.trim_matches('"'), name)
         }
         _ => None,
     }
 }
 
 /// Finds a field in a multipart form, where each part has headers, an empty line and a value.
-fn in_parts(body: &str, boundary: &str, name: &str) -> Option<String> {
+fn multipart_field(body: &str, boundary: &str, name: &str) -> Option<String> {
     let body = format!("\r\n{body}");
     let named = [format!("name=\"{name}\""), format!("name={name}")];
     body.split(&format!("\r\n--{boundary}")).find_map(|part| {

@@ -30,7 +30,7 @@ pub struct Collector {
     clients: Arc<Clients>,
     sightings: Sightings,
     reports: Receiver<(NodeId, Report)>,
-    asking: Pollers,
+    pollers: Pollers,
     answers: Answers,
     /// The current stories and scene.
     past: Carryover,
@@ -43,16 +43,16 @@ pub struct Collector {
     total: u64,
     since_us: u64,
     started: Instant,
-    told: Option<(ClusterState, Instant)>,
+    last_state: Option<(ClusterState, Instant)>,
 }
 
 /// `event: cluster`.
 #[derive(Serialize)]
-struct Now<'a> {
+struct ClusterEvent<'a> {
     now_us: u64,
     started_us: u64,
     #[serde(flatten)]
-    picture: &'a ClusterState,
+    state: &'a ClusterState,
 }
 
 impl Collector {
@@ -64,7 +64,7 @@ impl Collector {
         drop(state);
         Self {
             live,
-            asking: Pollers::new(Arc::clone(&clients)),
+            pollers: Pollers::new(Arc::clone(&clients)),
             clients,
             sightings,
             reports,
@@ -77,7 +77,7 @@ impl Collector {
             total,
             since_us: now_us(),
             started: Instant::now(),
-            told: None,
+            last_state: None,
         }
     }
 
@@ -104,47 +104,48 @@ impl Collector {
     fn turn(&mut self) {
         let scene = self.clients.backend().scene();
         self.addresses.extend(scene.nodes.iter().map(|node| (node.address, node.id)));
-        self.asking.ask(&scene);
+        self.pollers.ask(&scene);
         self.past.stories.change(&self.past.scene, &scene, now_us());
         self.past.scene = scene;
-        for (id, status) in self.asking.answers() {
+        for (id, status) in self.pollers.answers() {
             match &status {
-                Some(status) => self.past.stories.hear(id, status, now_us()),
+                Some(status) => self.past.stories.on_status(id, status, now_us()),
                 // Otherwise the scene says what has become of it.
-                None if !self.past.scene.is_whole => self.past.stories.miss(id, now_us()),
+                None if !self.past.scene.is_whole => self.past.stories.on_silence(id, now_us()),
                 None => {}
             }
             self.answers.take(id, status);
         }
-        self.tell_cluster();
+        self.broadcast_cluster();
         self.portray_own_member();
         let settled = now_us().saturating_sub(SETTLED_AFTER_US);
-        self.tell_messages(settled);
-        self.tell_portraits();
+        self.broadcast_messages(settled);
+        self.broadcast_portraits();
         for story in self.past.stories.take(settled) {
             if let Some(text) = json(&story) {
-                self.live.tell(Event::Story(text));
+                self.live.broadcast(Event::Story(text));
             }
         }
     }
 
     /// Broadcasts the cluster's state if it has changed, and periodically otherwise.
-    fn tell_cluster(&mut self) {
+    fn broadcast_cluster(&mut self) {
         let is_known = self.past.scene.nodes.iter().all(|node| {
             matches!(node.fate, Fate::Paused | Fate::Ended) || self.answers.has_asked(node.id)
         });
-        if !is_known && self.started.elapsed() < FIRST_LIMIT {
+        if !is_known && self.started.elapsed() < FIRST_STATE_LIMIT {
             return;
         }
-        let picture = ClusterState::new(&self.past.scene, &self.answers);
-        let is_news = self
-            .told
+        let state = ClusterState::new(&self.past.scene, &self.answers);
+        let is_due = self
+            .last_state
             .as_ref()
-            .is_none_or(|(told, at)| *told != picture || at.elapsed() >= MAX_SILENCE);
-        let now = Now { now_us: now_us(), started_us: self.live.started_us, picture: &picture };
-        if is_news && let Some(text) = json(&now) {
-            self.live.tell(Event::Cluster(text));
-            self.told = Some((picture, Instant::now()));
+            .is_none_or(|(last, at)| *last != state || at.elapsed() >= MAX_SILENCE);
+        let now =
+            ClusterEvent { now_us: now_us(), started_us: self.live.started_us, state: &state };
+        if is_due && let Some(text) = json(&now) {
+            self.live.broadcast(Event::Cluster(text));
+            self.last_state = Some((state, Instant::now()));
         }
     }
 
@@ -167,15 +168,15 @@ impl Collector {
         });
     }
 
-    fn tell_portraits(&mut self) {
+    fn broadcast_portraits(&mut self) {
         self.gallery.retain(|id| self.past.scene.nodes.iter().any(|node| node.id == id));
         if let Some(list) = self.gallery.take_batch().as_ref().and_then(json) {
-            self.live.tell(Event::Portraits(list));
+            self.live.broadcast(Event::Portraits(list));
         }
     }
 
     /// Takes the nodes' reports, and broadcasts the messages up to `settled`.
-    fn tell_messages(&mut self, settled: u64) {
+    fn broadcast_messages(&mut self, settled: u64) {
         let now = now_us();
         let mut missed = 0;
         // Bounded, however fast reports arrive.
@@ -189,47 +190,47 @@ impl Collector {
             }
             self.flights.observe_since(node, if unreceived > 0 { now } else { since_us });
             missed += u64::from(unsent);
-            self.sights.extend(sights.into_iter().map(|sight| (node, sight)));
+            self.sights.extend(sights.into_iter().map(|observation| (node, observation)));
         }
         if self.sightings.take_missed() {
             self.past.scene.nodes.iter().for_each(|node| self.flights.observe_since(node.id, now));
         }
-        self.sights.sort_by_key(|(_, sight)| sight.at_us);
-        let ripe = self.sights.partition_point(|(_, sight)| sight.at_us <= settled);
+        self.sights.sort_by_key(|(_, observation)| observation.at_us);
+        let ready = self.sights.partition_point(|(_, observation)| observation.at_us <= settled);
         let speed = self.gallery.speed();
         self.flights.set_speed(speed, now);
         self.past.stories.set_slow(speed < FULL_SPEED, now);
         let (mut flights, mut departures) = (Vec::new(), Vec::new());
-        for (node, sight) in self.sights.drain(..ripe) {
-            let other = self.addresses.get(&sight.other).copied();
-            if sight.at_us > self.past.until_us {
-                self.past.stories.see(node, other, &sight);
+        for (node, observation) in self.sights.drain(..ready) {
+            let other = self.addresses.get(&observation.other).copied();
+            if observation.at_us > self.past.until_us {
+                self.past.stories.on_datagram(node, other, &observation);
             }
             // Old votes are used only for stories.
-            if sight.at_us < self.since_us {
+            if observation.at_us < self.since_us {
                 continue;
             }
-            if speed < FULL_SPEED && sight.is_sent && other.is_some() {
-                departures.push(Flight::new(node, other, sight.clone()));
+            if speed < FULL_SPEED && observation.is_sent && other.is_some() {
+                departures.push(Flight::new(node, other, observation.clone()));
             }
-            flights.extend(self.flights.see(node, other, sight));
+            flights.extend(self.flights.on_datagram(node, other, observation));
         }
         if !departures.is_empty()
             && let Some(list) = json(&sample(departures))
         {
-            self.live.tell(Event::Departures(list));
+            self.live.broadcast(Event::Departures(list));
         }
-        let (lost, unsure) = self.flights.lose(now);
+        let (lost, unobserved) = self.flights.expire(now);
         flights.extend(lost);
         let count = |flights: &[Flight]| u64::try_from(flights.len()).unwrap_or(u64::MAX);
-        self.total += count(&flights) + missed + unsure;
+        self.total += count(&flights) + missed + unobserved;
         let flights = sample(flights);
-        if flights.is_empty() && missed + unsure == 0 {
+        if flights.is_empty() && missed + unobserved == 0 {
             return;
         }
         if let Some(list) = json(&flights) {
-            let event = Event::Messages { list, total: self.total, told: count(&flights) };
-            self.live.tell(event);
+            let event = Event::Messages { list, total: self.total, listed: count(&flights) };
+            self.live.broadcast(event);
         }
     }
 }
@@ -245,8 +246,8 @@ fn sample(mut flights: Vec<Flight>) -> Vec<Flight> {
     let lost = flights.iter().filter(|flight| flight.lost && !is_rare(flight)).count();
     // Losses may take half of what is left.
     let lost = Sampler::new(lost, lost.min((MAX_MESSAGES - rare) / 2));
-    let others = flights.len() - rare - lost.of;
-    let others = Sampler::new(others, MAX_MESSAGES - rare - lost.most);
+    let others = flights.len() - rare - lost.total;
+    let others = Sampler::new(others, MAX_MESSAGES - rare - lost.quota);
     let (mut rare, mut lost, mut others) = (Sampler::new(rare, rare), lost, others);
     flights.retain(|flight| {
         let share = if is_rare(flight) {
@@ -256,27 +257,27 @@ fn sample(mut flights: Vec<Flight>) -> Vec<Flight> {
         } else {
             &mut others
         };
-        share.takes()
+        share.select_next()
     });
     flights
 }
 
-/// Selects `most` out of `of` items, evenly spaced.
+/// Selects `quota` out of `total` items, evenly spaced.
 struct Sampler {
-    of: usize,
-    most: usize,
+    total: usize,
+    quota: usize,
     seen: usize,
 }
 
 impl Sampler {
-    const fn new(of: usize, most: usize) -> Self {
-        Self { of, most, seen: 0 }
+    const fn new(total: usize, quota: usize) -> Self {
+        Self { total, quota, seen: 0 }
     }
 
-    fn takes(&mut self) -> bool {
-        let before = self.seen * self.most / self.of.max(1);
+    fn select_next(&mut self) -> bool {
+        let before = self.seen * self.quota / self.total.max(1);
         self.seen += 1;
-        (self.seen * self.most / self.of.max(1)).min(self.most) > before
+        (self.seen * self.quota / self.total.max(1)).min(self.quota) > before
     }
 }
 
@@ -288,8 +289,8 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// How long to wait for a browser to reconnect.
 const LINGER: Duration = Duration::from_secs(3);
 const MAX_SILENCE: Duration = Duration::from_secs(2);
-/// How long the first picture waits for silent nodes.
-const FIRST_LIMIT: Duration = Duration::from_secs(1);
+/// How long the first state event waits for silent nodes.
+const FIRST_STATE_LIMIT: Duration = Duration::from_secs(1);
 /// The delay after which all nodes' reports have arrived.
 const SETTLED_AFTER_US: u64 = 50_000;
 /// The maximum number of messages in one event.

@@ -29,8 +29,8 @@ pub struct Flight {
 
 impl Flight {
     /// A message of which one end is known.
-    pub fn new(own: NodeId, other: Option<NodeId>, sight: Observation) -> Self {
-        let Observation { is_sent, at_us, kind, term, granted, text, .. } = sight;
+    pub fn new(own: NodeId, other: Option<NodeId>, observation: Observation) -> Self {
+        let Observation { is_sent, at_us, kind, term, granted, text, .. } = observation;
         let (own, other) = (Some(own.0), other.map(|id| id.0));
         let (from, to) = if is_sent { (own, other) } else { (other, own) };
         let (sent_us, received_us) =
@@ -83,14 +83,14 @@ impl Flights {
     }
 
     /// Records one end of a message. Returns the message if it can be reported now.
-    pub fn see(
+    pub fn on_datagram(
         &mut self,
         own: NodeId,
         other: Option<NodeId>,
-        sight: Observation,
+        observation: Observation,
     ) -> Option<Flight> {
-        let Observation { is_sent, at_us, hash, .. } = sight;
-        let flight = Flight::new(own, other, sight);
+        let Observation { is_sent, at_us, hash, .. } = observation;
+        let flight = Flight::new(own, other, observation);
         let Some(other) = other else { return Some(flight) };
         let (from, to) = if is_sent { (own, other) } else { (other, own) };
         let key = (hash, from, to);
@@ -110,8 +110,8 @@ impl Flights {
     }
 
     /// Returns the messages that are now lost, and how many may have arrived unobserved.
-    pub fn lose(&mut self, now_us: u64) -> (Vec<Flight>, u64) {
-        let (mut lost, mut unsure) = (Vec::new(), 0);
+    pub fn expire(&mut self, now_us: u64) -> (Vec<Flight>, u64) {
+        let (mut lost, mut unobserved) = (Vec::new(), 0);
         while let Some((sent_us, key)) = self.open.front().copied()
             && (self.is_older(sent_us, LOST_AFTER_US, now_us) || self.open.len() > MAX_OPEN)
         {
@@ -127,7 +127,7 @@ impl Flights {
                 flight.lost = true;
                 lost.push(flight.clone());
             } else {
-                unsure += 1;
+                unobserved += 1;
             }
         }
         while let Some((sent_us, key)) = self.kept.front().copied()
@@ -136,7 +136,7 @@ impl Flights {
             self.kept.pop_front();
             self.known.remove(&key);
         }
-        (lost, unsure)
+        (lost, unobserved)
     }
 }
 
@@ -153,7 +153,7 @@ mod tests {
 
     use super::*;
 
-    fn sight(is_sent: bool, at_us: u64, hash: u64) -> Observation {
+    fn observation(is_sent: bool, at_us: u64, hash: u64) -> Observation {
         let other = SocketAddr::from(([127, 0, 0, 1], 1));
         let (kind, text) = (Kind::Append, "heartbeat".to_owned());
         let (term, granted, pre_vote) = (Some(1), None, None);
@@ -173,38 +173,38 @@ mod tests {
     #[test]
     fn a_message_has_both_its_ends() {
         let mut flights = both_seen();
-        assert_eq!(flights.see(ONE, Some(TWO), sight(true, 10, 7)), None);
+        assert_eq!(flights.on_datagram(ONE, Some(TWO), observation(true, 10, 7)), None);
         // Another message, of the same bytes: a client may send them to several nodes.
-        let other = flights.see(ONE, Some(TWO), sight(false, 11, 7)).unwrap();
+        let other = flights.on_datagram(ONE, Some(TWO), observation(false, 11, 7)).unwrap();
         assert_eq!((other.from, other.sent_us), (Some(2), None));
-        let flight = flights.see(TWO, Some(ONE), sight(false, 15, 7)).unwrap();
+        let flight = flights.on_datagram(TWO, Some(ONE), observation(false, 15, 7)).unwrap();
         assert_eq!((flight.from, flight.to), (Some(1), Some(2)));
         assert_eq!((flight.sent_us, flight.received_us, flight.lost), (Some(10), Some(15), false));
-        assert_eq!(flights.lose(u64::MAX / 2), (Vec::new(), 0));
+        assert_eq!(flights.expire(u64::MAX / 2), (Vec::new(), 0));
     }
 
     #[test]
     fn what_does_not_arrive_is_lost_after_a_second_and_may_come_later() {
         let mut flights = both_seen();
-        flights.see(ONE, Some(TWO), sight(true, 10, 7));
-        assert_eq!(flights.lose(10 + LOST_AFTER_US), (Vec::new(), 0));
-        let (lost, unsure) = flights.lose(11 + LOST_AFTER_US);
-        assert_eq!((lost.len(), lost[0].lost, lost[0].received_us, unsure), (1, true, None, 0));
-        let late = flights.see(TWO, Some(ONE), sight(false, 3_000_000, 7)).unwrap();
+        flights.on_datagram(ONE, Some(TWO), observation(true, 10, 7));
+        assert_eq!(flights.expire(10 + LOST_AFTER_US), (Vec::new(), 0));
+        let (lost, unobserved) = flights.expire(11 + LOST_AFTER_US);
+        assert_eq!((lost.len(), lost[0].lost, lost[0].received_us, unobserved), (1, true, None, 0));
+        let late = flights.on_datagram(TWO, Some(ONE), observation(false, 3_000_000, 7)).unwrap();
         assert_eq!((late.sent_us, late.lost), (Some(10), false));
-        flights.lose(u64::MAX / 2);
+        flights.expire(u64::MAX / 2);
         assert!(flights.known.is_empty() && flights.kept.is_empty());
     }
 
     #[test]
     fn nothing_is_called_lost_that_may_have_arrived_unseen() {
         let mut flights = both_seen();
-        flights.see(ONE, Some(TWO), sight(true, 10, 7));
+        flights.on_datagram(ONE, Some(TWO), observation(true, 10, 7));
         flights.observe_since(TWO, 20);
-        assert_eq!(flights.lose(u64::MAX / 2), (Vec::new(), 1));
+        assert_eq!(flights.expire(u64::MAX / 2), (Vec::new(), 1));
         // Neither node 3 nor a client is observed.
         for other in [Some(NodeId(3)), None] {
-            let flight = flights.see(ONE, other, sight(true, 10, 8)).unwrap();
+            let flight = flights.on_datagram(ONE, other, observation(true, 10, 8)).unwrap();
             assert_eq!((flight.received_us, flight.lost), (None, false));
         }
     }
@@ -212,20 +212,20 @@ mod tests {
     #[test]
     fn nothing_is_lost_while_the_clocks_stand_still() {
         let mut flights = both_seen();
-        flights.see(ONE, Some(TWO), sight(true, 10, 7));
+        flights.on_datagram(ONE, Some(TWO), observation(true, 10, 7));
         let thaw = 60 * LOST_AFTER_US;
         flights.set_speed(0, thaw);
         flights.set_speed(FULL_SPEED, thaw + 1);
-        assert_eq!(flights.lose(thaw + LOST_AFTER_US), (Vec::new(), 0));
-        assert_eq!(flights.lose(thaw + LOST_AFTER_US + 1).0.len(), 1);
+        assert_eq!(flights.expire(thaw + LOST_AFTER_US), (Vec::new(), 0));
+        assert_eq!(flights.expire(thaw + LOST_AFTER_US + 1).0.len(), 1);
     }
 
     #[test]
     fn memory_is_bounded() {
         let mut flights = both_seen();
         for hash in 0..30_000 {
-            flights.see(ONE, Some(TWO), sight(true, 10, hash));
-            flights.lose(20);
+            flights.on_datagram(ONE, Some(TWO), observation(true, 10, hash));
+            flights.expire(20);
         }
         assert!(flights.known.len() <= MAX_OPEN + MAX_KEPT + 1, "{}", flights.known.len());
     }

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::sightings::portrait::{Cell, FULL_SPEED, Portrait};
 
-/// The latest portrait of each node, and those that browsers have not got yet.
+/// The latest portrait of each node, and those that browsers have not received yet.
 #[derive(Default)]
 pub struct Gallery {
     latest: BTreeMap<NodeId, Framed>,
@@ -15,7 +15,7 @@ pub struct Gallery {
     superseded: Vec<Framed>,
     /// When the newest portrait was taken, and its speed.
     speed: Option<(u64, u32)>,
-    has_news: bool,
+    has_changed: bool,
 }
 
 /// A portrait, as it appears in the stream.
@@ -33,15 +33,16 @@ pub struct Framed {
 impl Gallery {
     /// Records a node's new state, and returns the entries that it has just discarded.
     pub fn add(&mut self, id: NodeId, portrait: Portrait) -> Vec<Cell> {
-        let (mut discarded, mut just_now) = (Vec::new(), Vec::new());
+        let (mut discarded, mut newly_discarded) = (Vec::new(), Vec::new());
         if let Some(before) = self.latest.remove(&id) {
             if before.portrait.outline.epoch == portrait.outline.epoch {
-                just_now = overwritten(&before.portrait, &portrait);
+                newly_discarded = overwritten(&before.portrait, &portrait);
                 let oldest = portrait.entries.first().map_or(0, |cell| cell.index);
                 let stays = |old: &&Cell| {
-                    old.index >= oldest && just_now.iter().all(|new| new.index != old.index)
+                    old.index >= oldest && newly_discarded.iter().all(|new| new.index != old.index)
                 };
-                discarded.extend(before.discarded.iter().filter(stays).chain(&just_now).cloned());
+                discarded
+                    .extend(before.discarded.iter().filter(stays).chain(&newly_discarded).cloned());
             }
             if !before.is_sent && self.superseded.len() < MAX_SUPERSEDED {
                 self.superseded.push(before);
@@ -49,8 +50,8 @@ impl Gallery {
         }
         self.speed = self.speed.max(Some((portrait.at_us, portrait.outline.speed)));
         self.latest.insert(id, Framed { id: id.0, portrait, discarded, is_sent: false });
-        self.has_news = true;
-        just_now
+        self.has_changed = true;
+        newly_discarded
     }
 
     /// The speed of the nodes' clocks.
@@ -66,7 +67,7 @@ impl Gallery {
     /// The portraits since the last call, if there are any. Each batch has the latest of every node,
     /// so a browser may miss one.
     pub fn take_batch(&mut self) -> Option<Vec<Framed>> {
-        if !std::mem::take(&mut self.has_news) {
+        if !std::mem::take(&mut self.has_changed) {
             return None;
         }
         let mut batch = std::mem::take(&mut self.superseded);
@@ -78,7 +79,7 @@ impl Gallery {
     }
 }
 
-/// The entries that have given way to those of a later leader (section 5.3).
+/// The entries that a later leader has overwritten (section 5.3).
 fn overwritten(before: &Portrait, now: &Portrait) -> Vec<Cell> {
     let is_gone = |old: &&Cell| match now.entries.iter().find(|new| new.index == old.index) {
         Some(new) => new.term != old.term,

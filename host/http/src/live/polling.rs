@@ -21,9 +21,9 @@ pub type Polled = (NodeId, Option<Status>);
 /// The set of polled nodes.
 pub struct Pollers {
     clients: Arc<Clients>,
-    asked: HashMap<NodeId, (SocketAddr, StopOnDrop)>,
-    tell: SyncSender<Polled>,
-    said: Receiver<Polled>,
+    polled: HashMap<NodeId, (SocketAddr, StopOnDrop)>,
+    sender: SyncSender<Polled>,
+    receiver: Receiver<Polled>,
 }
 
 /// Stops a node's polling thread when it is dropped.
@@ -38,28 +38,28 @@ impl Drop for StopOnDrop {
 impl Pollers {
     /// Creates an empty set.
     pub fn new(clients: Arc<Clients>) -> Self {
-        let (tell, said) = sync_channel(MAX_ANSWERS);
-        Self { clients, asked: HashMap::new(), tell, said }
+        let (sender, receiver) = sync_channel(MAX_ANSWERS);
+        Self { clients, polled: HashMap::new(), sender, receiver }
     }
 
     /// Polls exactly the nodes of this scene from now on.
     pub fn ask(&mut self, scene: &Scene) {
-        self.asked.retain(|id, (at, _)| {
+        self.polled.retain(|id, (at, _)| {
             scene.nodes.iter().any(|node| node.id == *id && node.address == *at)
         });
         for node in &scene.nodes {
-            if !self.asked.contains_key(&node.id) {
-                let wanted = Arc::new(AtomicBool::new(true));
+            if !self.polled.contains_key(&node.id) {
+                let is_running = Arc::new(AtomicBool::new(true));
                 let poller = Poller {
                     clients: Arc::clone(&self.clients),
                     node: (node.id, node.address),
-                    wanted: Arc::clone(&wanted),
-                    tell: self.tell.clone(),
+                    is_running: Arc::clone(&is_running),
+                    sender: self.sender.clone(),
                 };
                 let name = format!("asks {}", node.id);
                 match thread::Builder::new().name(name).spawn(move || poller.run()) {
                     Ok(_) => {
-                        self.asked.insert(node.id, (node.address, StopOnDrop(wanted)));
+                        self.polled.insert(node.id, (node.address, StopOnDrop(is_running)));
                     }
                     Err(error) => debug!("no thread to ask node {}: {error}", node.id),
                 }
@@ -69,15 +69,15 @@ impl Pollers {
 
     /// The results since the last call.
     pub fn answers(&self) -> impl Iterator<Item = Polled> {
-        self.said.try_iter().take(MAX_ANSWERS)
+        self.receiver.try_iter().take(MAX_ANSWERS)
     }
 }
 
 struct Poller {
     clients: Arc<Clients>,
     node: (NodeId, SocketAddr),
-    wanted: Arc<AtomicBool>,
-    tell: SyncSender<Polled>,
+    is_running: Arc<AtomicBool>,
+    sender: SyncSender<Polled>,
 }
 
 impl Poller {
@@ -89,11 +89,11 @@ impl Poller {
             Ok(session) => session,
             Err(error) => return debug!("node {id} cannot be asked: {error}"),
         };
-        while self.wanted.load(Ordering::Relaxed) {
+        while self.is_running.load(Ordering::Relaxed) {
             let status = session.status(0).ok();
             let pause = if status.is_some() { INTERVAL } else { SILENT_INTERVAL };
             // If the queue is full, the result would be stale anyway.
-            let _told = self.tell.try_send((id, status));
+            let _sent = self.sender.try_send((id, status));
             thread::sleep(pause);
         }
     }

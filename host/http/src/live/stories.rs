@@ -25,11 +25,11 @@ pub struct Story {
 /// The context needed for further stories.
 #[derive(Default)]
 pub struct Stories {
-    told: Vec<Story>,
+    pending: Vec<Story>,
     elections: Elections,
     /// The nodes' states in time order, held until the datagrams before them have been seen.
     states: VecDeque<(NodeId, State)>,
-    leads: HashMap<NodeId, u64>,
+    leader_terms: HashMap<NodeId, u64>,
     /// The nodes that do not answer.
     silent: HashSet<NodeId>,
 }
@@ -38,17 +38,17 @@ impl Stories {
     /// Removes and returns the stories up to this time, in order.
     pub fn take(&mut self, until_us: u64) -> Vec<Story> {
         self.enter_states(until_us);
-        self.told.extend(self.elections.take());
-        self.told.sort_by_key(|story| story.at_us);
-        let ripe = self.told.partition_point(|story| story.at_us <= until_us);
-        self.told.drain(..ripe).skip(ripe.saturating_sub(MAX_AT_ONCE)).collect()
+        self.pending.extend(self.elections.take());
+        self.pending.sort_by_key(|story| story.at_us);
+        let ready = self.pending.partition_point(|story| story.at_us <= until_us);
+        self.pending.drain(..ready).skip(ready.saturating_sub(MAX_BATCH)).collect()
     }
 
     /// Discards state that has gone stale while nobody was observing.
     pub fn resume(&mut self, since_us: u64) {
         self.elections.resume(since_us);
         self.states.clear();
-        self.leads.clear();
+        self.leader_terms.clear();
         self.silent.clear();
     }
 
@@ -62,8 +62,9 @@ impl Stories {
     /// Records a node's state.
     pub fn portray(&mut self, id: NodeId, portrait: &Portrait) {
         let Portrait { at_us, timer, .. } = *portrait;
-        let place = self.states.partition_point(|(_, state)| state.at_us <= at_us);
-        self.states.insert(place, (id, State { at_us, outline: portrait.outline.clone(), timer }));
+        let position = self.states.partition_point(|(_, state)| state.at_us <= at_us);
+        self.states
+            .insert(position, (id, State { at_us, outline: portrait.outline.clone(), timer }));
     }
 
     fn enter_states(&mut self, until_us: u64) {
@@ -87,19 +88,19 @@ impl Stories {
     }
 
     fn tell(&mut self, at_us: u64, node: Option<NodeId>, text: String) {
-        self.told.push(Story { at_us, node: node.map(|id| id.0), text });
+        self.pending.push(Story { at_us, node: node.map(|id| id.0), text });
     }
 
     /// Records a datagram. Calls must be in time order.
-    pub fn see(&mut self, own: NodeId, other: Option<NodeId>, sight: &Observation) {
-        self.enter_states(sight.at_us);
+    pub fn on_datagram(&mut self, own: NodeId, other: Option<NodeId>, observation: &Observation) {
+        self.enter_states(observation.at_us);
         if let Some(other) = other {
-            self.elections.see(own, other, sight);
+            self.elections.on_datagram(own, other, observation);
         }
     }
 
     /// Records that a node has not answered a poll.
-    pub fn miss(&mut self, id: NodeId, at_us: u64) {
+    pub fn on_silence(&mut self, id: NodeId, at_us: u64) {
         if self.silent.insert(id) {
             self.elections.forget(id);
             let text = format!("node {id} is down or cut off: it does not answer");
@@ -108,13 +109,13 @@ impl Stories {
     }
 
     /// Records a node's status.
-    pub fn hear(&mut self, id: NodeId, status: &Status, at_us: u64) {
+    pub fn on_status(&mut self, id: NodeId, status: &Status, at_us: u64) {
         if self.silent.remove(&id) {
             self.tell(at_us, Some(id), format!("node {id} answers again"));
         }
         if status.role == RoleName::Leader {
-            self.leads.insert(id, status.term.0);
-        } else if let Some(term) = self.leads.remove(&id)
+            self.leader_terms.insert(id, status.term.0);
+        } else if let Some(term) = self.leader_terms.remove(&id)
             // A restarted node has never led.
             && status.counters.leaderships > 0
         {
@@ -132,14 +133,14 @@ impl Stories {
         for node in &now.nodes {
             let known = before.nodes.iter().find(|known| known.id == node.id);
             if known.is_none_or(|known| known.process != node.process) {
-                self.leads.remove(&node.id);
+                self.leader_terms.remove(&node.id);
                 self.elections.forget(node.id);
             }
-            let is_another = known.is_some_and(|known| known.process != node.process);
+            let has_restarted = known.is_some_and(|known| known.process != node.process);
             let text = match (known.map(|known| known.fate), node.fate) {
                 (None, _) if before.nodes.is_empty() => continue,
                 (None, _) => "joins",
-                (Some(Fate::Running | Fate::Paused), Fate::Running) if is_another => {
+                (Some(Fate::Running | Fate::Paused), Fate::Running) if has_restarted => {
                     "has restarted"
                 }
                 (Some(before), now) if before == now => continue,
@@ -182,7 +183,7 @@ fn list(ids: &[impl Display]) -> String {
 }
 
 /// The maximum number of stories in one batch. Nobody would read more.
-const MAX_AT_ONCE: usize = 20;
+const MAX_BATCH: usize = 20;
 
 #[cfg(test)]
 mod tests {
@@ -200,8 +201,8 @@ mod tests {
         let mut stories = Stories::default();
         for since_us in [0, 10] {
             stories.resume(since_us);
-            stories.miss(NodeId(2), since_us + 1);
-            stories.miss(NodeId(2), since_us + 2);
+            stories.on_silence(NodeId(2), since_us + 1);
+            stories.on_silence(NodeId(2), since_us + 2);
             assert_eq!(texts(&mut stories), ["node 2 is down or cut off: it does not answer"]);
         }
     }

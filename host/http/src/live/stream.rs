@@ -24,7 +24,7 @@ pub enum Event {
         /// The number of messages so far, including omitted ones.
         total: u64,
         /// How many of them are in the list.
-        told: u64,
+        listed: u64,
     },
     /// The object of `event: story`.
     Story(Arc<str>),
@@ -36,11 +36,11 @@ pub struct Watcher(mpsc::Receiver<Bytes>);
 impl Watcher {
     /// Sends `first`, and then new events, until either side closes.
     pub fn new(first: Vec<Event>, total: u64, mut events: broadcast::Receiver<Event>) -> Self {
-        let (pieces, stream) = mpsc::channel(MAX_AHEAD);
+        let (sender, stream) = mpsc::channel(BUFFERED_EVENTS);
         tokio::spawn(async move {
             let mut total = total;
             for event in first {
-                if pieces.send(event.piece(&mut total)).await.is_err() {
+                if sender.send(event.encode(&mut total)).await.is_err() {
                     return;
                 }
             }
@@ -51,7 +51,7 @@ impl Watcher {
                     Err(RecvError::Lagged(_)) => continue,
                     Err(RecvError::Closed) => return,
                 };
-                if pieces.send(event.piece(&mut total)).await.is_err() {
+                if sender.send(event.encode(&mut total)).await.is_err() {
                     return;
                 }
             }
@@ -64,20 +64,20 @@ impl Stream for Watcher {
     type Item = Result<Bytes, std::convert::Infallible>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_recv(context).map(|piece| piece.map(Ok))
+        self.0.poll_recv(context).map(|chunk| chunk.map(Ok))
     }
 }
 
 impl Event {
     /// Encodes the event for a browser that has counted `known` messages.
-    fn piece(&self, known: &mut u64) -> Bytes {
+    fn encode(&self, known: &mut u64) -> Bytes {
         let text = match self {
             Self::Cluster(object) => format!("event: cluster\ndata: {object}\n\n"),
             Self::Portraits(list) => format!("event: portraits\ndata: {list}\n\n"),
             Self::Departures(list) => format!("event: departures\ndata: {list}\n\n"),
             Self::Story(object) => format!("event: story\ndata: {object}\n\n"),
-            Self::Messages { list, total, told } => {
-                let dropped = total.saturating_sub(*known).saturating_sub(*told);
+            Self::Messages { list, total, listed } => {
+                let dropped = total.saturating_sub(*known).saturating_sub(*listed);
                 *known = *total;
                 format!("event: messages\ndata: {{\"dropped\":{dropped},\"messages\":{list}}}\n\n")
             }
@@ -87,22 +87,22 @@ impl Event {
 }
 
 /// The number of events buffered per browser.
-const MAX_AHEAD: usize = 4;
+const BUFFERED_EVENTS: usize = 4;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn messages(total: u64, told: u64) -> Event {
-        Event::Messages { list: "[]".into(), total, told }
+    fn messages(total: u64, listed: u64) -> Event {
+        Event::Messages { list: "[]".into(), total, listed }
     }
 
     #[test]
     fn each_browser_is_told_how_many_messages_it_has_missed() {
         let mut known = 100;
         let mut dropped = |event: Event| {
-            let piece = event.piece(&mut known);
-            let text = str::from_utf8(&piece).unwrap().to_owned();
+            let chunk = event.encode(&mut known);
+            let text = str::from_utf8(&chunk).unwrap().to_owned();
             text.split("\"dropped\":").nth(1).unwrap().split(',').next().unwrap().to_owned()
         };
         assert_eq!(dropped(messages(110, 10)), "0");
@@ -122,14 +122,14 @@ mod tests {
                 tokio::task::yield_now().await;
             }
             drop(events);
-            let (mut told, mut dropped) = (0, 0);
-            while let Some(piece) = slow.0.recv().await {
-                let text = str::from_utf8(&piece).unwrap();
+            let (mut listed, mut dropped) = (0, 0);
+            while let Some(chunk) = slow.0.recv().await {
+                let text = str::from_utf8(&chunk).unwrap();
                 let count = text.split("\"dropped\":").nth(1).unwrap().split(',').next().unwrap();
-                (told, dropped) = (told + 1, dropped + count.parse::<u64>().unwrap());
+                (listed, dropped) = (listed + 1, dropped + count.parse::<u64>().unwrap());
             }
-            assert!(told <= 8 + 2 + MAX_AHEAD as u64, "{told}");
-            assert_eq!(told + dropped, 10_000);
+            assert!(listed <= 8 + 2 + BUFFERED_EVENTS as u64, "{listed}");
+            assert_eq!(listed + dropped, 10_000);
         });
     }
 }

@@ -82,8 +82,8 @@ async fn ready(
 }
 
 /// Responds to a probe. Load balancers read the status, and people the text.
-fn probe_response(told: Result<String, String>) -> Response {
-    let (status, line) = match told {
+fn probe_response(result: Result<String, String>) -> Response {
+    let (status, line) = match result {
         Ok(line) => (StatusCode::OK, line),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, why),
     };
@@ -168,7 +168,7 @@ async fn cluster_health(
 
 /// Serializes like the command line, with the same order of fields.
 fn object<T: Serialize>(result: Result<Arc<T>, String>) -> Response {
-    let written = |seen: Arc<T>| serde_json::to_string(&*seen).map_err(|error| error.to_string());
+    let written = |value: Arc<T>| serde_json::to_string(&*value).map_err(|error| error.to_string());
     match result.and_then(written) {
         Ok(json) => {
             ([(header::CONTENT_TYPE, "application/json")], format!("{json}\n")).into_response()

@@ -66,14 +66,14 @@ impl Preconditions {
 
     /// Section 13.1.1, with the strong comparison.
     fn matches(&self, exists: bool, is_current: impl Fn(&[u8]) -> bool) -> bool {
-        let is_it = |tag: &Tag| !tag.is_weak && is_current(&tag.opaque);
-        self.if_match.as_ref().is_none_or(|field| exists && field.has(is_it))
+        let is_match = |tag: &Tag| !tag.is_weak && is_current(&tag.opaque);
+        self.if_match.as_ref().is_none_or(|field| exists && field.has(is_match))
     }
 
     /// Section 13.1.2, with the weak comparison.
     fn none_matches(&self, exists: bool, is_current: impl Fn(&[u8]) -> bool) -> bool {
-        let is_it = |tag: &Tag| is_current(&tag.opaque);
-        !self.if_none_match.as_ref().is_some_and(|field| exists && field.has(is_it))
+        let is_match = |tag: &Tag| is_current(&tag.opaque);
+        !self.if_none_match.as_ref().is_some_and(|field| exists && field.has(is_match))
     }
 
     /// Sections 13.2.1 and 13.2.2: a failure comes first, then `If-Match`, then `If-None-Match`.
@@ -129,10 +129,10 @@ impl Field {
         Some(Self::Tags(tags))
     }
 
-    fn has(&self, is_it: impl Fn(&Tag) -> bool) -> bool {
+    fn has(&self, is_match: impl Fn(&Tag) -> bool) -> bool {
         match self {
             Self::Any => true,
-            Self::Tags(tags) => tags.iter().any(is_it),
+            Self::Tags(tags) => tags.iter().any(is_match),
             Self::Malformed => false,
         }
     }
@@ -141,10 +141,10 @@ impl Field {
 impl Tag {
     /// The tag at the start of `text`, and what follows it.
     fn take(text: &[u8]) -> Option<(Self, &[u8])> {
-        let strong = text.strip_prefix(b"W/");
-        let text = strong.unwrap_or(text).strip_prefix(b"\"")?;
+        let after_weak_prefix = text.strip_prefix(b"W/");
+        let text = after_weak_prefix.unwrap_or(text).strip_prefix(b"\"")?;
         let (opaque, rest) = text.split_at(text.iter().position(|byte| *byte == b'"')?);
-        Some((Self { is_weak: strong.is_some(), opaque: opaque.to_vec() }, &rest[1..]))
+        Some((Self { is_weak: after_weak_prefix.is_some(), opaque: opaque.to_vec() }, &rest[1..]))
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) fn routes() -> Routes {
         .route("/v1/live", get(watch))
         .route("/v1/prompt", post(order).layer(DefaultBodyLimit::max(MAX_BYTES)))
         .share(Live::new())
-        .share(Arc::new(Semaphore::new(MAX_ORDERS)))
+        .share(Arc::new(Semaphore::new(MAX_QUEUED_LINES)))
 }
 
 async fn watch(
@@ -42,14 +42,14 @@ fn subscribe(clients: &Arc<Clients>, live: &Arc<Live>) -> Result<Body, Problem> 
 /// Runs a line of the prompt, and returns its output as text.
 async fn order(
     State(clients): State<Arc<Clients>>,
-    Extension(places): Extension<Arc<Semaphore>>,
+    Extension(permits): Extension<Arc<Semaphore>>,
     line: String,
 ) -> Result<Response, Problem> {
     let busy =
         || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "other lines wait; nothing happened");
-    let place = places.try_acquire_owned().map_err(|_| busy())?;
+    let permit = permits.try_acquire_owned().map_err(|_| busy())?;
     let answered = spawn_blocking(move || {
-        let _place = place;
+        let _permit = permit;
         clients.backend().order(&line)
     });
     // Its thread has panicked.
@@ -67,6 +67,6 @@ fn text(status: StatusCode, text: String) -> Response {
 }
 
 /// The maximum number of queued lines. The prompt runs one at a time.
-const MAX_ORDERS: usize = 8;
+const MAX_QUEUED_LINES: usize = 8;
 /// The maximum size of a line.
 const MAX_BYTES: usize = 16 << 10;

@@ -95,17 +95,17 @@ async fn take(
 ) -> Result<Response, Problem> {
     let arrived = lock::now();
     let name = name(&uri)?;
-    let (wish, wait) = wish(&uri)?;
+    let (options, wait) = parse_options(&uri)?;
     let permit = permits.acquire(wait).await?;
     // This saves a client that polls from writing to the log.
     if wait.is_zero() && lines(&clients, Some(&name)).await?.first().and_then(holder).is_some() {
         return Err(not_free(wait));
     }
-    let (shared, asked) = (Arc::clone(&clients), name.clone());
+    let (shared, lock_name) = (Arc::clone(&clients), name.clone());
     let (sender, outcome) = oneshot::channel();
     // The task outlives a client that disconnects, to give up its place.
     tokio::spawn(async move {
-        match join(&shared, &asked, &wish).await {
+        match join(&shared, &lock_name, &options).await {
             Ok(waiter) => queue(&shared, waiter, wait, sender, stopping).await,
             Err(problem) => _ = sender.send(Err(problem)),
         }
@@ -144,8 +144,8 @@ async fn release(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Respon
 /// `None` if others are still ahead when the wait is over.
 type Grant = Result<Option<(Claim, lock::Held)>, Problem>;
 
-async fn join(clients: &Clients, name: &str, wish: &LockOptions) -> Result<Waiter, Problem> {
-    Ok(Waiter::new(&mut clients.link().await?, name, wish).await?)
+async fn join(clients: &Clients, name: &str, options: &LockOptions) -> Result<Waiter, Problem> {
+    Ok(Waiter::new(&mut clients.link().await?, name, options).await?)
 }
 
 /// Keeps a place until it holds the lock, the wait is over, or the client or the gateway ends.
@@ -174,18 +174,18 @@ async fn queue(
 async fn until_held(clients: &Clients, waiter: &mut Waiter, wait: Duration) -> Grant {
     let end = Instant::now() + wait;
     loop {
-        let stand = waiter.stand();
-        let deadline = if stand == LockStatus::Coming { end + JOIN_TIMEOUT } else { end };
-        let is_over = Instant::now() >= deadline;
-        match stand {
+        let status = waiter.stand();
+        let deadline = if status == LockStatus::Coming { end + JOIN_TIMEOUT } else { end };
+        let has_timed_out = Instant::now() >= deadline;
+        match status {
             LockStatus::Held(held) => {
                 if let Some(claim) = waiter.claim() {
                     return Ok(Some((claim, held)));
                 }
             }
             LockStatus::Refused(refusal) => return Err(StoreError::Refused(refusal).into()),
-            LockStatus::Waiting { .. } if is_over => return Ok(None),
-            LockStatus::Closed { longest } if is_over => {
+            LockStatus::Waiting { .. } if has_timed_out => return Ok(None),
+            LockStatus::Closed { longest } if has_timed_out => {
                 let seconds = longest.as_secs() + 1;
                 return Err(unavailable(format!(
                     "a new cluster grants no lock for another {seconds}s"
@@ -193,7 +193,7 @@ async fn until_held(clients: &Clients, waiter: &mut Waiter, wait: Duration) -> G
             }
             LockStatus::Left => return Err(unavailable("the cluster was formed again".to_owned())),
             LockStatus::Coming | LockStatus::Waiting { .. } | LockStatus::Closed { .. }
-                if !is_over =>
+                if !has_timed_out =>
             {
                 let _elapsed = timeout_at(deadline, steps::advance(clients, waiter)).await;
             }
@@ -208,8 +208,8 @@ fn name(uri: &Uri) -> Result<String, Problem> {
     String::from_utf8(name).ok().filter(|name| is_lock_name(name)).ok_or_else(invalid)
 }
 
-/// How to stand in line, and for how long.
-fn wish(uri: &Uri) -> Result<(LockOptions, Duration), Problem> {
+/// Parses the lock's options, and how long to wait for it.
+fn parse_options(uri: &Uri) -> Result<(LockOptions, Duration), Problem> {
     let mut parameters = Parameters::of(uri)?;
     let who = parameters.take("who").unwrap_or_else(|| b"an HTTP client".to_vec());
     let who = String::from_utf8(who).map_err(|_| Problem::bad("who must be UTF-8"))?;
@@ -255,5 +255,5 @@ fn milliseconds(span: Duration) -> u64 {
 const MAX_WAITING: usize = 64;
 const MIN_TTL: Duration = Duration::from_secs(3);
 const MAX_WAIT: Duration = Duration::from_secs(3600);
-/// How long the cluster may take to tell a place where it stands.
+/// How long the cluster may take to report a place's position in the queue.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -56,8 +56,8 @@ impl Parameters {
     }
 
     pub fn take(&mut self, name: &str) -> Option<Vec<u8>> {
-        let place = self.0.iter().position(|(known, _)| known == name)?;
-        Some(self.0.swap_remove(place).1)
+        let position = self.0.iter().position(|(known, _)| known == name)?;
+        Some(self.0.swap_remove(position).1)
     }
 
     /// Takes a parameter without a value.
@@ -70,13 +70,13 @@ impl Parameters {
     }
 
     pub fn number(&mut self, name: &str) -> Result<Option<u64>, Problem> {
-        let wrong = || Problem::bad(format!("the parameter {name} must be a number"));
-        self.take(name).map(|value| number(&value).ok_or_else(wrong)).transpose()
+        let invalid = || Problem::bad(format!("the parameter {name} must be a number"));
+        self.take(name).map(|value| number(&value).ok_or_else(invalid)).transpose()
     }
 
     pub fn version(&mut self, name: &str) -> Result<Option<Version>, Problem> {
-        let wrong = || Problem::bad(format!("the parameter {name} must be a number or a tag"));
-        self.take(name).map(|value| version(&value).ok_or_else(wrong)).transpose()
+        let invalid = || Problem::bad(format!("the parameter {name} must be a number or a tag"));
+        self.take(name).map(|value| version(&value).ok_or_else(invalid)).transpose()
     }
 
     pub fn span(&mut self, name: &str) -> Result<Option<Duration>, Problem> {

@@ -55,12 +55,12 @@ pub struct Description {
 }
 
 /// Whether a datagram belongs to an election, by its second byte alone: the low six bits are the kind.
-pub fn elects(datagram: &[u8]) -> bool {
+pub fn is_election(datagram: &[u8]) -> bool {
     datagram.get(1).is_some_and(|code| matches!(code & 0x3f, 5..=8 | 17))
 }
 
 /// Describes a datagram. Returns `None` for status polls, which observers send all the time.
-pub fn words(datagram: &[u8]) -> Option<Description> {
+pub fn describe_datagram(datagram: &[u8]) -> Option<Description> {
     let Ok((_, message)) = decode(datagram, &FastChecksum) else {
         let text = format!("{} bytes that are not understood", datagram.len());
         return Some(Description::new(Kind::Other, text));
@@ -144,21 +144,21 @@ mod tests {
             let mut buffer = [0; 200];
             let header = Header { number: 1, route };
             let length = encode(&header, &message, &FastChecksum, &mut buffer).unwrap();
-            let words = words(&buffer[..length]).unwrap();
-            let has_term = words.pre_vote.is_none();
-            assert_eq!(words.term, has_term.then_some(4), "{message:?}");
-            assert_eq!(words.text.contains("term 4"), has_term, "{}", words.text);
-            assert_eq!(elects(&buffer[..length]), words.kind.elects(), "{message:?}");
-            let name = serde_json::to_value(words.kind).unwrap();
+            let description = describe_datagram(&buffer[..length]).unwrap();
+            let has_term = description.pre_vote.is_none();
+            assert_eq!(description.term, has_term.then_some(4), "{message:?}");
+            assert_eq!(description.text.contains("term 4"), has_term, "{}", description.text);
+            assert_eq!(is_election(&buffer[..length]), description.kind.elects(), "{message:?}");
+            let name = serde_json::to_value(description.kind).unwrap();
             assert_eq!(name, Kind::of(&message).name());
         }
     }
 
     #[test]
     fn what_is_not_understood_is_told_as_such() {
-        let words = words(b"<script>").unwrap();
+        let description = describe_datagram(b"<script>").unwrap();
         assert_eq!(
-            (words.kind, words.text.as_str()),
+            (description.kind, description.text.as_str()),
             (Kind::Other, "8 bytes that are not understood")
         );
     }

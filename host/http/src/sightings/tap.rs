@@ -14,7 +14,7 @@ use coracle_server::internal::{Describe, Seen, Way};
 use serde::{Deserialize, Serialize};
 
 use super::clock::now_us;
-use super::observation::{Description, Observation, elects, hash, words};
+use super::observation::{Description, Observation, describe_datagram, hash, is_election};
 use super::portrait::Portrait;
 
 /// Captures the datagrams of a node while it is open. It never blocks the node: what does not fit
@@ -156,7 +156,7 @@ impl Inner {
     fn see(&self, way: Way, other: SocketAddr, datagram: &[u8]) {
         let is_sent = way == Way::Out;
         let captured = || Captured { is_sent, at_us: now_us(), other, datagram: datagram.into() };
-        if elects(datagram)
+        if is_election(datagram)
             && let Ok(mut votes) = self.votes.try_lock()
         {
             if votes.len() == MAX_VOTES {
@@ -181,7 +181,7 @@ impl Inner {
     fn read(&self, captured: &Receiver<Item>, mut tell: impl FnMut(Report)) {
         let since_us = now_us();
         let mut budget = Budget::default();
-        let told = |sights: Vec<Observation>, portraits| Report {
+        let report = |sights: Vec<Observation>, portraits| Report {
             portraits,
             since_us,
             sights,
@@ -191,34 +191,35 @@ impl Inner {
         // The first report also marks the start of the capture.
         let past = self.votes.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let past = past.into_iter().filter(|captured| captured.at_us < since_us);
-        tell(told(past.filter_map(|captured| sight(&captured)).collect(), Vec::new()));
+        tell(report(past.filter_map(|captured| observe(&captured)).collect(), Vec::new()));
         while let Ok(first) = captured.recv() {
             thread::sleep(BATCH_DELAY);
             let all = std::iter::once(first).chain(captured.try_iter().take(MAX_WAITING));
             let mut portraits = Vec::new();
             let sights = all.filter_map(|item| {
-                let sight = match item {
-                    Item::Datagram(captured) => sight(&captured)?,
+                let observation = match item {
+                    Item::Datagram(captured) => observe(&captured)?,
                     Item::State(portrait) => {
                         portraits.push(*portrait);
                         return None;
                     }
                 };
-                if !sight.kind.elects() && !budget.allows(sight.hash, sight.at_us) {
-                    self.miss(sight.is_sent);
+                if !observation.kind.elects() && !budget.allows(observation.hash, observation.at_us)
+                {
+                    self.miss(observation.is_sent);
                     return None;
                 }
-                Some(sight)
+                Some(observation)
             });
             let sights = sights.collect();
-            tell(told(sights, portraits));
+            tell(report(sights, portraits));
         }
     }
 }
 
-fn sight(captured: &Captured) -> Option<Observation> {
+fn observe(captured: &Captured) -> Option<Observation> {
     let Captured { is_sent, at_us, other, ref datagram } = *captured;
-    let Description { kind, term, granted, pre_vote, text } = words(datagram)?;
+    let Description { kind, term, granted, pre_vote, text } = describe_datagram(datagram)?;
     let hash = hash(datagram);
     Some(Observation { is_sent, at_us, other, hash, kind, term, granted, pre_vote, text })
 }
@@ -237,7 +238,7 @@ impl Budget {
             *self = Self { window, used: 0 };
         }
         let is_sampled = hash.is_multiple_of(SAMPLE);
-        let is_allowed = self.used < ALL || is_sampled && self.used < MAX_SAMPLED;
+        let is_allowed = self.used < UNSAMPLED || is_sampled && self.used < MAX_SAMPLED;
         self.used += u32::from(is_allowed);
         is_allowed
     }
@@ -248,8 +249,8 @@ const MAX_WAITING: usize = 1024;
 /// The delay that batches datagrams into one report.
 const BATCH_DELAY: Duration = Duration::from_millis(5);
 const WINDOW_US: u64 = 100_000;
-/// In each window, the first `ALL` datagrams are reported, and then one in `SAMPLE`.
-const ALL: u32 = 200;
+/// In each window, the first `UNSAMPLED` datagrams are reported, and then one in `SAMPLE`.
+const UNSAMPLED: u32 = 200;
 const MAX_SAMPLED: u32 = 400;
 const SAMPLE: u64 = 16;
 /// The number of states reported in each window.
@@ -289,13 +290,13 @@ mod tests {
         }
         assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
         drop(goes_on);
-        let (mut told, mut missed) = (0, 0);
-        while told + missed < 100_000 {
+        let (mut reported, mut missed) = (0, 0);
+        while reported + missed < 100_000 {
             let report = reports.recv_timeout(Duration::from_secs(30)).unwrap();
-            told += report.sights.len();
+            reported += report.sights.len();
             missed += usize::try_from(report.unsent).unwrap();
         }
-        assert!((1..=2 * MAX_WAITING).contains(&told), "{told}");
+        assert!((1..=2 * MAX_WAITING).contains(&reported), "{reported}");
         tap.close();
         assert!(reports.recv_timeout(Duration::from_secs(30)).is_err(), "its thread ends");
     }
@@ -312,7 +313,7 @@ mod tests {
         tap.open(move |report| tell.send(report).unwrap()).unwrap();
         let first = reports.recv_timeout(Duration::from_secs(30)).unwrap();
         assert_eq!(first.sights.len(), MAX_VOTES);
-        assert!(first.sights.iter().all(|sight| sight.at_us < first.since_us));
+        assert!(first.sights.iter().all(|observation| observation.at_us < first.since_us));
         assert_eq!((first.unsent, first.unreceived), (0, 0));
     }
 }

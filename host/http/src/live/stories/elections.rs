@@ -14,7 +14,7 @@ use crate::sightings::portrait::{Outline, Timer};
 #[derive(Default)]
 pub struct Elections {
     /// The stories since the last call of `take`.
-    told: Vec<Story>,
+    pending: Vec<Story>,
     /// When the observation began. Of earlier times, only the votes are known.
     since_us: u64,
     /// The nodes that report what they send.
@@ -66,7 +66,7 @@ enum Remark {
 
 /// The ends and the time of a message.
 #[derive(Clone, Copy)]
-struct Passage {
+struct Delivery {
     from: NodeId,
     to: NodeId,
     at_us: u64,
@@ -75,7 +75,7 @@ struct Passage {
 impl Elections {
     /// Removes and returns the stories.
     pub fn take(&mut self) -> Vec<Story> {
-        std::mem::take(&mut self.told)
+        std::mem::take(&mut self.pending)
     }
 
     /// Discards state that has gone stale while nobody was observing.
@@ -95,7 +95,7 @@ impl Elections {
         self.slow_us = Some(now_us);
     }
 
-    /// Records a node's state. Calls of this and of `see` must be in time order.
+    /// Records a node's state. Calls of this and of `on_datagram` must be in time order.
     pub fn on_state(&mut self, id: NodeId, now: State) {
         let before = self.states.insert(id, now.clone());
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
@@ -122,51 +122,56 @@ impl Elections {
     }
 
     /// Records a datagram that the node `own` has sent to `other`, or received from it.
-    pub fn see(&mut self, own: NodeId, other: NodeId, sight: &Observation) {
+    pub fn on_datagram(&mut self, own: NodeId, other: NodeId, observation: &Observation) {
         self.observed.insert(own);
         // Only a portrait shows the end of an attempt, and there are none of other nodes or of the past.
         self.attempts.retain(|id, attempt| {
             self.states.get(id).is_some_and(State::is_trying)
-                || sight.at_us < attempt.at_us + ATTEMPT_GAP_US
+                || observation.at_us < attempt.at_us + ATTEMPT_GAP_US
         });
-        let (from, to) = if sight.is_sent { (own, other) } else { (other, own) };
-        let passage = Passage { from, to, at_us: sight.at_us };
-        // The receiver's word counts only if the sender does not report. Even then, a node that was
-        // paused receives the requests of an election that is over.
-        let is_first_hand = sight.is_sent || !self.observed.contains(&from);
+        let (from, to) = if observation.is_sent { (own, other) } else { (other, own) };
+        let delivery = Delivery { from, to, at_us: observation.at_us };
+        // The receiver's report counts only if the sender does not report. Even then, a node that
+        // was paused receives the requests of an election that is over.
+        let is_first_hand = observation.is_sent || !self.observed.contains(&from);
         let decided = self.leader.map_or(0, |(_, term)| term);
-        let is_news = |term| is_first_hand && (sight.is_sent || term > decided);
-        match (sight.kind, sight.term, sight.pre_vote) {
-            (_, _, Some(PreVote::Request { round, last })) if is_news(round) => {
-                self.on_pre_vote(passage, round, last);
+        let is_current = |term| is_first_hand && (observation.is_sent || term > decided);
+        match (observation.kind, observation.term, observation.pre_vote) {
+            (_, _, Some(PreVote::Request { round, last })) if is_current(round) => {
+                self.on_pre_vote(delivery, round, last);
             }
-            (_, _, Some(PreVote::Reply)) if is_first_hand => match sight.granted {
-                Some(true) => self.on_pre_vote_granted(passage),
-                Some(false) | None => self.on_pre_vote_refused(passage),
+            (_, _, Some(PreVote::Reply)) if is_first_hand => match observation.granted {
+                Some(true) => self.on_pre_vote_granted(delivery),
+                Some(false) | None => self.on_pre_vote_refused(delivery),
             },
-            (Kind::Vote, Some(term), _) if is_news(term) => self.on_vote(passage, term),
-            (Kind::VoteReply, Some(term), _) => match sight.granted {
-                Some(true) => self.on_vote_granted(passage, term),
-                Some(false) | None => self.on_vote_refused(passage, term),
+            (Kind::Vote, Some(term), _) if is_current(term) => self.on_vote(delivery, term),
+            (Kind::VoteReply, Some(term), _) => match observation.granted {
+                Some(true) => self.on_vote_granted(delivery, term),
+                Some(false) | None => self.on_vote_refused(delivery, term),
             },
             (Kind::TimeoutNow, Some(term), _) if self.handover != Some((from, to, term)) => {
                 self.handover = Some((from, to, term));
                 let text = format!("node {from} hands leadership over to node {to}");
-                self.tell(sight.at_us, from, text);
+                self.tell(observation.at_us, from, text);
             }
             (Kind::Append | Kind::Heartbeat, Some(term), _) => {
-                if !sight.is_sent {
-                    self.heard.insert(own, (sight.at_us, from));
+                if !observation.is_sent {
+                    self.heard.insert(own, (observation.at_us, from));
                 }
                 if term > decided {
-                    self.on_leader(passage, term);
+                    self.on_leader(delivery, term);
                 }
             }
             _ => {}
         }
     }
 
-    fn on_pre_vote(&mut self, Passage { from, at_us, .. }: Passage, round: u64, last: (u64, u64)) {
+    fn on_pre_vote(
+        &mut self,
+        Delivery { from, at_us, .. }: Delivery,
+        round: u64,
+        last: (u64, u64),
+    ) {
         let fresh = Attempt { round, last, at_us, ..Attempt::default() };
         let text = match self.attempts.get_mut(&from) {
             Some(Attempt { round: known, term: Some(_), .. }) if round <= *known => return,
@@ -198,7 +203,7 @@ impl Elections {
         let Some((heard, leader)) = self.heard.get(&node) else {
             return "hears from no leader".to_owned();
         };
-        // Our milliseconds were not the node's.
+        // At a slow pace, real milliseconds differ from the node's.
         if self.slow_us.is_some_and(|slow_us| slow_us >= *heard) {
             return format!("has not heard from node {leader} for a whole timeout");
         }
@@ -207,11 +212,11 @@ impl Elections {
     }
 
     /// Of two nodes that ask at once, one waits for the other, so that they do not split the vote.
-    fn on_pre_vote_granted(&mut self, Passage { from, to, at_us }: Passage) {
+    fn on_pre_vote_granted(&mut self, Delivery { from, to, at_us }: Delivery) {
         let Some(theirs) = self.attempts.get(&to).map(|attempt| attempt.last) else { return };
         let Some(own) = self.attempts.get_mut(&from).filter(|it| it.term.is_none()) else { return };
         let is_asking = self.states.get(&from).is_some_and(State::is_trying)
-            || at_us.abs_diff(own.at_us) < AT_ONCE_US;
+            || at_us.abs_diff(own.at_us) < SIMULTANEOUS_US;
         if !is_asking {
             return;
         }
@@ -230,15 +235,15 @@ impl Elections {
         }
     }
 
-    fn on_pre_vote_refused(&mut self, Passage { from, to, at_us }: Passage) {
+    fn on_pre_vote_refused(&mut self, Delivery { from, to, at_us }: Delivery) {
         let Some(attempt) = self.attempts.get_mut(&to) else { return };
         if attempt.term.is_some() || !attempt.remarks.insert(Remark::PreVoteRefused) {
             return;
         }
         let (round, last) = (attempt.round, attempt.last);
         // A portrait may lag behind the voter's own requests.
-        let rival = self.attempts.get(&from);
-        let candidacy = rival.and_then(|rival| rival.term).filter(|term| *term >= round);
+        let own_attempt = self.attempts.get(&from);
+        let candidacy = own_attempt.and_then(|it| it.term).filter(|term| *term >= round);
         let why = match self.states.get(&from) {
             _ if let Some(term) = candidacy => format!(": it is in term {term} already"),
             Some(voter) if voter.is(RoleName::Leader) => ": it is the leader itself".to_owned(),
@@ -247,7 +252,7 @@ impl Elections {
                 format!(": it is in term {term} already")
             }
             Some(State { outline: Outline { leader: Some(leader), .. }, .. })
-                if rival.is_none() =>
+                if own_attempt.is_none() =>
             {
                 format!(": it has heard from node {leader} too recently")
             }
@@ -256,7 +261,7 @@ impl Elections {
         self.tell(at_us, from, format!("node {from} would not vote for node {to}{why}"));
     }
 
-    fn on_vote(&mut self, Passage { from, at_us, .. }: Passage, term: u64) {
+    fn on_vote(&mut self, Delivery { from, at_us, .. }: Delivery, term: u64) {
         let attempt = self.attempts.entry(from).or_default();
         attempt.at_us = attempt.at_us.max(at_us);
         if attempt.term >= Some(term) {
@@ -271,7 +276,7 @@ impl Elections {
         self.tell(at_us, from, format!("node {from} becomes a candidate in term {term}{why}"));
     }
 
-    fn on_vote_granted(&mut self, Passage { from, to, at_us }: Passage, term: u64) {
+    fn on_vote_granted(&mut self, Delivery { from, to, at_us }: Delivery, term: u64) {
         // Only a node's latest candidacy can still succeed.
         self.votes.retain(|(candidate, of), _| *candidate != to || *of >= term);
         let (votes, last) = self.votes.entry((to, term)).or_default();
@@ -281,7 +286,7 @@ impl Elections {
         }
     }
 
-    fn on_vote_refused(&mut self, Passage { from, to, at_us }: Passage, term: u64) {
+    fn on_vote_refused(&mut self, Delivery { from, to, at_us }: Delivery, term: u64) {
         let attempt = self.attempts.get_mut(&to).filter(|attempt| attempt.term == Some(term));
         if !attempt.is_some_and(|attempt| attempt.remarks.insert(Remark::VoteRefused(from))) {
             return;
@@ -302,7 +307,7 @@ impl Elections {
         self.tell(at_us, from, text);
     }
 
-    fn on_leader(&mut self, Passage { from: leader, at_us, .. }: Passage, term: u64) {
+    fn on_leader(&mut self, Delivery { from: leader, at_us, .. }: Delivery, term: u64) {
         let is_first = self.leader.replace((leader, term)).is_none();
         // A past election keeps its original time.
         let (mut votes, at_us) = self.votes.remove(&(leader, term)).unwrap_or((Vec::new(), at_us));
@@ -325,7 +330,7 @@ impl Elections {
     }
 
     fn tell(&mut self, at_us: u64, node: NodeId, text: String) {
-        self.told.push(Story { at_us, node: Some(node.0), text });
+        self.pending.push(Story { at_us, node: Some(node.0), text });
     }
 }
 
@@ -348,7 +353,7 @@ const NEWER_LOG: &str = ": its own log is newer";
 /// A node that has sent no request for this long has given up.
 const ATTEMPT_GAP_US: u64 = 5_000_000;
 /// Less than an election timeout, so the node cannot have followed a leader and lost it since it asked.
-const AT_ONCE_US: u64 = 100_000;
+const SIMULTANEOUS_US: u64 = 100_000;
 
 #[cfg(test)]
 mod tests;

@@ -19,7 +19,7 @@ pub struct CachedQuery<T> {
 
 /// The last result and when it arrived, and the client for the next query.
 struct Latest<T> {
-    seen: Option<(Instant, Cached<T>)>,
+    result: Option<(Instant, Cached<T>)>,
     client: Option<Client>,
 }
 
@@ -31,7 +31,7 @@ type Cached<T> = Result<Arc<T>, String>;
 impl<T: Send + Sync + 'static> CachedQuery<T> {
     /// Creates a cache for this query.
     pub fn new(ask: Query<T>) -> Self {
-        Self { ask, latest: Arc::new(Mutex::new(Latest { seen: None, client: None })) }
+        Self { ask, latest: Arc::new(Mutex::new(Latest { result: None, client: None })) }
     }
 
     /// Returns a fresh or very recent result.
@@ -41,26 +41,26 @@ impl<T: Send + Sync + 'static> CachedQuery<T> {
     pub async fn get(&self, clients: Arc<Clients>) -> Cached<T> {
         let since = Instant::now();
         let mut latest = Arc::clone(&self.latest).lock_owned().await;
-        if let Some((ended, seen)) = &latest.seen
+        if let Some((ended, result)) = &latest.result
             && (*ended >= since || ended.elapsed() < MAX_AGE)
         {
-            return seen.clone();
+            return result.clone();
         }
         let ask = self.ask;
         // The task keeps the lock after a disconnect, so that abandoned queries do not pile up.
         let task = spawn_blocking(move || {
             latest.client.take_if(|client| clients.backend().is_outdated(client.session()));
             let client = latest.client.take().map_or_else(|| open(&clients), Ok);
-            let seen = client.and_then(|mut client| {
-                let seen = ask(&mut client, clients.backend()).map_err(|error| match error {
+            let result = client.and_then(|mut client| {
+                let result = ask(&mut client, clients.backend()).map_err(|error| match error {
                     StoreError::Failure(failure) => failure.why(),
                     other => other.to_string(),
                 })?;
                 latest.client = Some(client);
-                Ok(Arc::new(seen))
+                Ok(Arc::new(result))
             });
-            latest.seen = Some((Instant::now(), seen.clone()));
-            seen
+            latest.result = Some((Instant::now(), result.clone()));
+            result
         });
         task.await.unwrap_or_else(|error| Err(error.to_string()))
     }

@@ -37,8 +37,8 @@ impl Page {
         help: &str,
         series: impl Iterator<Item = [(&'a str, &'a String); N]>,
     ) {
-        for (place, labels) in series.enumerate() {
-            if place == 0 {
+        for (position, labels) in series.enumerate() {
+            if position == 0 {
                 self.family(name, "gauge", help);
             }
             self.line(name, &labels.map(|(label, value)| (label, value as &dyn Display)), 1);
@@ -56,8 +56,8 @@ impl Page {
         if values.peek().is_some() {
             self.family(name, "gauge", help);
         }
-        for (of, value) in values {
-            self.line(name, &[(label, &of)], value);
+        for (label_value, value) in values {
+            self.line(name, &[(label, &label_value)], value);
         }
     }
 
@@ -73,9 +73,10 @@ impl Page {
 
     fn line(&mut self, name: &str, labels: &[(&str, &dyn Display)], value: impl Display) {
         self.text.push_str(name);
-        for (place, (label, of)) in labels.iter().enumerate() {
-            let between = if place == 0 { '{' } else { ',' };
-            let _written = write!(self.text, "{between}{label}=\"{}\"", escaped(&of.to_string()));
+        for (position, (label, label_value)) in labels.iter().enumerate() {
+            let separator = if position == 0 { '{' } else { ',' };
+            let _written =
+                write!(self.text, "{separator}{label}=\"{}\"", escaped(&label_value.to_string()));
         }
         let end = if labels.is_empty() { "" } else { "}" };
         let _written = writeln!(self.text, "{end} {value}");

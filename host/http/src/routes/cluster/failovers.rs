@@ -66,7 +66,7 @@ impl Failovers {
             };
             let Ok(status) = status else { continue };
             let Some(leader) = status.leader else { continue };
-            self.history().see_leader(leader, status.term.0);
+            self.history().on_leader(leader, status.term.0);
             let position = Some((status.epoch, status.commit));
             // A witness holds no data, and often has a slow link.
             let is_witness = status.is_witness;
@@ -83,7 +83,7 @@ impl Failovers {
             let holders = lines.iter().filter_map(|line| {
                 holder(line).map(|place| (line.name.clone(), (place.who.clone(), place.token)))
             });
-            self.history().see_holders(holders.collect());
+            self.history().on_holders(holders.collect());
             read_at = position;
         }
     }
@@ -106,13 +106,13 @@ async fn has_no_locks(clients: &Clients) -> bool {
 }
 
 impl History {
-    fn see_leader(&mut self, to: NodeId, term: u64) {
+    fn on_leader(&mut self, to: NodeId, term: u64) {
         if let Some(from) = self.leader.replace(to).filter(|from| *from != to) {
             self.push(Change::Leader { from: from.0, to: to.0, term });
         }
     }
 
-    fn see_holders(&mut self, now: Holders) {
+    fn on_holders(&mut self, now: Holders) {
         let mut before = std::mem::take(&mut self.holders);
         for (lock, (who, token)) in &now {
             let from = before.remove(lock);
@@ -134,9 +134,9 @@ impl History {
 
     fn push(&mut self, change: Change) {
         // One busy lock must not push the failovers of the others out.
-        let alike =
+        let same_subject =
             self.events.iter().enumerate().filter(|(_, it)| it.change.lock() == change.lock());
-        if let Some(oldest) = alike.map(|(place, _)| place).nth(MAX_PER_SUBJECT - 1) {
+        if let Some(oldest) = same_subject.map(|(position, _)| position).nth(MAX_PER_SUBJECT - 1) {
             self.events.remove(oldest);
         }
         // A clock before 1970 only mislabels the event.
@@ -173,7 +173,7 @@ mod tests {
         let [first, second, again] =
             [("a", 1), ("b", 2), ("b", 3)].map(|(who, token)| held("shop", who, token));
         for holders in [first.clone(), first, second, Holders::new(), again] {
-            history.see_holders(holders);
+            history.on_holders(holders);
         }
         let change = |from: Option<&str>, to: Option<&str>, token| Change::Lock {
             lock: "shop".to_owned(),
@@ -193,14 +193,14 @@ mod tests {
     #[test]
     fn a_busy_lock_leaves_room_for_others_and_the_history_is_bounded() {
         let mut history = History::default();
-        [1, 1, 2].into_iter().for_each(|id| history.see_leader(NodeId(id), 7));
-        (0..500).for_each(|token| history.see_holders(held("job", "a", token)));
+        [1, 1, 2].into_iter().for_each(|id| history.on_leader(NodeId(id), 7));
+        (0..500).for_each(|token| history.on_holders(held("job", "a", token)));
         assert_eq!(history.events.len(), MAX_PER_SUBJECT + 1);
         assert_eq!(
             history.events.back().unwrap().change,
             Change::Leader { from: 1, to: 2, term: 7 }
         );
-        (0..500).for_each(|name| history.see_holders(held(&name.to_string(), "a", 1)));
+        (0..500).for_each(|name| history.on_holders(held(&name.to_string(), "a", 1)));
         assert_eq!(history.events.len(), MAX_EVENTS);
     }
 }

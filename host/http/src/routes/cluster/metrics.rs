@@ -171,8 +171,8 @@ fn write_peers(page: &mut Page, report: &Report) {
     let followers: Vec<(u32, ProgressStatus)> =
         peers.iter().filter_map(|(id, peer)| Some((*id, peer.progress?))).collect();
     let last = report.status.last.index.0;
-    let holds = |id: u32| report.witnesses.iter().all(|witness| witness.0 != id);
-    let lags = followers.iter().filter(|(id, _)| holds(*id));
+    let holds_data = |id: u32| report.witnesses.iter().all(|witness| witness.0 != id);
+    let lags = followers.iter().filter(|(id, _)| holds_data(*id));
     let lags = lags.map(|(id, progress)| (id, last.saturating_sub(progress.matched.0)));
     let help = "Entries of the leader that a follower has not confirmed.";
     page.gauges(("coracle_follower_lag_entries", help), "peer", lags);

@@ -25,7 +25,7 @@ pub fn write(page: &mut Page) {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
     // The preceding command name may contain spaces and brackets.
     let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
-    let field = |place| fields.split(' ').nth(place).and_then(number);
+    let field = |position| fields.split(' ').nth(position).and_then(number);
     if let (Some(user), Some(system)) = (field(USER_TIME), field(SYSTEM_TIME)) {
         let seconds = Hundredths(user + system);
         page.counter("process_cpu_seconds_total", "Processor time used.", seconds);

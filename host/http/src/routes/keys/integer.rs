@@ -44,7 +44,7 @@ pub async fn change(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Res
         let integer = parse(str::from_utf8(operand).ok()?.trim_start())?;
         to_number::<LIMIT_BYTES>(&integer)
     };
-    let (place, operand) = match &operands {
+    let (position, operand) = match &operands {
         [Some(operand), None, None] => (0, operand),
         [None, Some(operand), None] => (1, operand),
         [None, None, Some(operand)] => (2, operand),
@@ -52,7 +52,7 @@ pub async fn change(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Res
     };
     let operand = read(operand).ok_or_else(form)?;
     let operand = operand.as_integer();
-    let command = match place {
+    let command = match position {
         0 => Command::Add(operand),
         1 => Command::Sub(operand),
         _ => Command::Mul(operand),

@@ -51,6 +51,6 @@ pub async fn revoke(
 }
 
 fn read(id: &str) -> Result<u64, Problem> {
-    let wrong = || Problem::bad("a lease's id must be a number");
-    number(id.as_bytes()).ok_or_else(wrong)
+    let invalid = || Problem::bad("a lease's id must be a number");
+    number(id.as_bytes()).ok_or_else(invalid)
 }

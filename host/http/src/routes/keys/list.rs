@@ -40,13 +40,13 @@ struct Snapshot {
 }
 
 /// The unsent part of a list.
-struct Rest {
+struct ListBody {
     clients: Arc<Clients>,
     with_values: bool,
     snapshot: Snapshot,
     /// Count the keys of a long list, and the long values.
     _reservations: [Reservation; 2],
-    is_begun: bool,
+    has_started: bool,
     is_ended: bool,
 }
 
@@ -61,7 +61,7 @@ pub async fn list(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Respo
         return Err(Problem::bad("the parameter limit must be at least 1"));
     }
     let limit = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
-    let mut rest = Rest::new(clients, &Selection { prefix, after, limit, with_values }).await?;
+    let mut rest = ListBody::new(clients, &Selection { prefix, after, limit, with_values }).await?;
     let Snapshot { next, epoch, .. } = rest.snapshot;
     let first = rest.part().await?;
     let tag = HeaderValue::try_from(Version { number: next, epoch: Some(epoch) }.to_string());
@@ -121,7 +121,7 @@ impl Selection {
             reader.list(Span { prefix: &prefix, after: after.as_deref(), most }, has_long_values)
         });
         let Entries { entries: frozen, next, epoch } = read.await?;
-        // Without a copy, a slow client would keep the whole store as it was.
+        // Copy the entries, or a slow client would pin the whole old state of the store.
         let mut entries = VecDeque::new();
         for entry in frozen {
             entries.push_back(entry);
@@ -139,7 +139,7 @@ impl Snapshot {
     }
 }
 
-impl Rest {
+impl ListBody {
     async fn new(clients: Arc<Clients>, selection: &Selection) -> Result<Self, RequestError> {
         let (mut most, mut for_keys) =
             (selection.limit.min(SHORT_KEYS + 1), Reservation::default());
@@ -171,7 +171,7 @@ impl Rest {
             with_values: selection.with_values,
             snapshot,
             _reservations: [for_keys, for_values.unwrap_or_default()],
-            is_begun: false,
+            has_started: false,
             is_ended: false,
         })
     }
@@ -179,9 +179,9 @@ impl Rest {
     /// Renders the next part of the body.
     async fn part(&mut self) -> Result<Bytes, RequestError> {
         let (mut text, mut reservation) = (Vec::new(), Reservation::default());
-        while text.len() < PART {
+        while text.len() < PART_BYTES {
             let Some(mut entry) = self.snapshot.entries.pop_front() else {
-                text.extend(if self.is_begun { &b"\n]\n"[..] } else { b"[]\n" });
+                text.extend(if self.has_started { &b"\n]\n"[..] } else { b"[]\n" });
                 self.is_ended = true;
                 break;
             };
@@ -193,13 +193,13 @@ impl Rest {
                     entry = self.complete(entry).await?;
                 }
             }
-            text.extend(if self.is_begun { b",\n" } else { b"[\n" });
+            text.extend(if self.has_started { b",\n" } else { b"[\n" });
             let object = json::tagged(
                 json::item(&entry.to_item(), self.with_values),
                 Some(self.snapshot.epoch),
             );
             text.extend(object.to_string().into_bytes());
-            self.is_begun = true;
+            self.has_started = true;
         }
         Ok(reservation.attach(text))
     }
@@ -226,4 +226,4 @@ const SHORT_KEYS: usize = 1000;
 /// An entry, and the headers of its two allocations.
 const ENTRY_OVERHEAD: usize = size_of::<Entry>() + 32;
 /// The target size of one part of the body.
-const PART: usize = 32 << 10;
+const PART_BYTES: usize = 32 << 10;

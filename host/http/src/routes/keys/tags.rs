@@ -70,7 +70,9 @@ impl<'a> Guard<'a> {
         mut change: Change,
     ) -> Result<Done, Problem> {
         if let Some(conditions) = self.as_conditions() {
-            change.conditions.extend(conditions.map(|is| (self.key.to_vec(), is)));
+            change
+                .conditions
+                .extend(conditions.map(|precondition| (self.key.to_vec(), precondition)));
             return commit(clients, change, &[]).await;
         }
         // The store has neither "or" nor "not": evaluate here, and commit only if the key is unchanged.

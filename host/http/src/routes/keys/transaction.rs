@@ -31,7 +31,7 @@ enum Line {
     IfVersion {
         key: Option<String>,
         key_hex: Option<String>,
-        version: Stated,
+        version: StatedVersion,
     },
     IfValue {
         key: Option<String>,
@@ -60,7 +60,7 @@ enum Line {
 /// A version, as a number or a tag.
 #[derive(Debug, Deserialize)]
 #[serde(untagged, expecting = "a version is a number or a tag")]
-enum Stated {
+enum StatedVersion {
     Number(u64),
     Tag(String),
 }
@@ -82,21 +82,21 @@ fn read(text: &[u8]) -> Result<(Change, Vec<usize>), Problem> {
         let form = r#"[{"op":"if-absent","key":"a"},{"op":"set","key":"a","value":"1"}]"#;
         Problem::bad(format!("{error}; the body has the form {form}; nothing happened"))
     })?;
-    let (mut change, mut places) = (Change::new(), Vec::new());
-    for (place, line) in (1..).zip(lines) {
-        let named = |problem: Problem| problem.at(place);
+    let (mut change, mut positions) = (Change::new(), Vec::new());
+    for (position, line) in (1..).zip(lines) {
+        let named = |problem: Problem| problem.at(position);
         match line.part().map_err(named)? {
             Part::Condition(..) if !change.operations.is_empty() => {
                 return Err(named(Problem::bad("conditions must come before operations")));
             }
-            Part::Condition(key, is) => {
-                change.conditions.push((key, is));
-                places.push(place);
+            Part::Condition(key, precondition) => {
+                change.conditions.push((key, precondition));
+                positions.push(position);
             }
             Part::Operation(operation) => change.operations.push(operation),
         }
     }
-    Ok((change, places))
+    Ok((change, positions))
 }
 
 enum Part {
@@ -114,9 +114,9 @@ impl Line {
                 Part::Condition(key_of(key, key_hex)?, Precondition::Present)
             }
             Self::IfVersion { key, key_hex, version } => {
-                let is = match version {
-                    Stated::Number(number) => Precondition::Version(number),
-                    Stated::Tag(tag) => {
+                let precondition = match version {
+                    StatedVersion::Number(number) => Precondition::Version(number),
+                    StatedVersion::Tag(tag) => {
                         let version = tag.split(JSON_SUFFIX).next().unwrap_or_default();
                         version
                             .parse::<Version>()
@@ -124,7 +124,7 @@ impl Line {
                             .into()
                     }
                 };
-                Part::Condition(key_of(key, key_hex)?, is)
+                Part::Condition(key_of(key, key_hex)?, precondition)
             }
             Self::IfValue { key, key_hex, value, value_hex } => {
                 let value = bytes("value", value, value_hex)?;
@@ -177,7 +177,7 @@ mod tests {
             {"op":"if-value","key":"mode","value_hex":"FE"}, {"op":"if-present","key":"a"},
             {"op":"set","key":"lock","value":"me","ttl":"30s"}, {"op":"set","key":"a","value":"","lease":9},
             {"op":"del","key":"\u0001"}]"#;
-        let (change, places) = read(text).unwrap();
+        let (change, positions) = read(text).unwrap();
         let set = |key: &str, value: &str, life| Mutation::Set {
             key: key.into(),
             value: value.into(),
@@ -200,7 +200,7 @@ mod tests {
                 Mutation::Delete { key: vec![1] },
             ]
         );
-        assert_eq!(places, [1, 2, 3, 4]);
+        assert_eq!(positions, [1, 2, 3, 4]);
     }
 
     #[test]

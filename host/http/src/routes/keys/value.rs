@@ -48,7 +48,7 @@ async fn get(clients: &Arc<Clients>, request: &Parts) -> Result<Response, Proble
     };
     let headers = response.headers_mut();
     headers.extend(tag);
-    headers.extend(details.and_then(|(_, life)| end(life)));
+    headers.extend(details.and_then(|(_, life)| expiry_header(life)));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     headers.insert(header::VARY, HeaderValue::from_static("accept"));
     Ok(response)
@@ -80,7 +80,7 @@ async fn change(
 }
 
 /// The header that describes a key's expiry.
-fn end(life: Life) -> Option<(HeaderName, HeaderValue)> {
+fn expiry_header(life: Life) -> Option<(HeaderName, HeaderValue)> {
     match life {
         Life::Span(left) => Some((TTL, left.into())),
         Life::Lease(LeaseId(id)) => Some((LEASE, id.into())),
@@ -98,7 +98,7 @@ fn conditions(
     all.extend(parameters.flag("if-present")?.then_some(Precondition::Present));
     all.extend(parameters.version("if-version")?.map(Precondition::from));
     all.extend(parameters.take("if-value").map(Precondition::Value));
-    Ok(all.into_iter().map(|is| (key.to_vec(), is)).collect())
+    Ok(all.into_iter().map(|precondition| (key.to_vec(), precondition)).collect())
 }
 
 /// The key's remaining lifetime, in milliseconds.

@@ -39,7 +39,7 @@ pub struct Watches {
 struct Position {
     version: u64,
     /// The number of changes of this version that it has seen.
-    known: u32,
+    seen: u32,
 }
 
 /// The response to one watch.
@@ -78,7 +78,7 @@ async fn start(
     uri: &Uri,
     headers: &HeaderMap,
 ) -> Result<Body, Problem> {
-    let (target, known) = parse(uri, headers)?;
+    let (target, seen) = parse(uri, headers)?;
     let permit = Arc::clone(&watches.permits).try_acquire_owned().map_err(|_| {
         let why = format!("this node's {} watches are all in use: try another node", watches.limit);
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, why)
@@ -94,9 +94,9 @@ async fn start(
         }
         other => other.into(),
     })?;
-    let position = Position { version: source.start, known };
+    let position = Position { version: source.start, seen };
     let first = format!("retry: {RETRY_MS}\nid: {}\n\n", position.id(source.epoch));
-    let (skipped, rest, is_ended) = (known, None, false);
+    let (skipped, rest, is_ended) = (seen, None, false);
     let stream = EventStream { clients, watches, source, position, skipped, rest, is_ended };
     let events = unfold(stream, |mut stream| async { Some((stream.next().await?, stream)) });
     Ok(Body::from_stream(iter([first.into()]).chain(events).map(Ok::<Bytes, Infallible>)))
@@ -113,13 +113,13 @@ fn parse(uri: &Uri, headers: &HeaderMap) -> Result<(Target, u32), Problem> {
         return Err(Problem::bad("watch a key or a prefix, not both"));
     }
     let last = headers.get(LAST_ID).filter(|id| !id.is_empty());
-    let wrong = || Problem::bad("Last-Event-ID is not the id of an event");
-    let last = last.map(|id| Position::read(id.as_bytes()).ok_or_else(wrong)).transpose()?;
-    let (from, known) = last.map_or((from, 0), |(Position { version, known }, epoch)| {
-        (Some(Version { number: version, epoch }), known)
+    let invalid = || Problem::bad("Last-Event-ID is not the id of an event");
+    let last = last.map(|id| Position::read(id.as_bytes()).ok_or_else(invalid)).transpose()?;
+    let (from, seen) = last.map_or((from, 0), |(Position { version, seen }, epoch)| {
+        (Some(Version { number: version, epoch }), seen)
     });
     let is_prefix = key.is_none();
-    Ok((Target { key: key.or(prefix).unwrap_or_default(), is_prefix, from }, known))
+    Ok((Target { key: key.or(prefix).unwrap_or_default(), is_prefix, from }, seen))
 }
 
 impl EventStream {
@@ -167,13 +167,13 @@ impl EventStream {
     /// Advances past a change, and returns whether the client has yet to see it.
     const fn is_new(&mut self, event: &Event) -> bool {
         if event.version != self.position.version {
-            (self.position, self.skipped) = (Position { version: event.version, known: 0 }, 0);
+            (self.position, self.skipped) = (Position { version: event.version, seen: 0 }, 0);
         }
         if self.skipped > 0 {
             self.skipped -= 1;
             return false;
         }
-        self.position.known += 1;
+        self.position.seen += 1;
         true
     }
 
@@ -183,7 +183,7 @@ impl EventStream {
         let Some(version) = next.filter(|next| *next > self.position.version) else {
             return ":\n\n".to_owned();
         };
-        (self.position, self.skipped) = (Position { version, known: 0 }, 0);
+        (self.position, self.skipped) = (Position { version, seen: 0 }, 0);
         format!("id: {}\n\n", self.position.id(self.source.epoch))
     }
 }
@@ -195,15 +195,15 @@ fn data(event: &Event, epoch: Epoch) -> String {
 
 impl Position {
     fn id(self, epoch: Epoch) -> String {
-        let (version, known) = (Version { number: self.version, epoch: Some(epoch) }, self.known);
-        if known == 0 { version.to_string() } else { format!("{version}.{known}") }
+        let (version, seen) = (Version { number: self.version, epoch: Some(epoch) }, self.seen);
+        if seen == 0 { version.to_string() } else { format!("{version}.{seen}") }
     }
 
     fn read(id: &[u8]) -> Option<(Self, Option<Epoch>)> {
         let mut parts = id.splitn(2, |byte| *byte == b'.');
         let Version { number: version, epoch } = version(parts.next()?)?;
-        let known = parts.next().map_or(Some(0), |known| u32::try_from(number(known)?).ok())?;
-        Some((Self { version, known }, epoch))
+        let seen = parts.next().map_or(Some(0), |seen| u32::try_from(number(seen)?).ok())?;
+        Some((Self { version, seen }, epoch))
     }
 }
 
@@ -217,13 +217,13 @@ mod tests {
 
     #[test]
     fn an_id_is_the_position_after_its_event() {
-        for position in [Position { version: 12, known: 0 }, Position { version: 12, known: 3 }] {
+        for position in [Position { version: 12, seen: 0 }, Position { version: 12, seen: 3 }] {
             assert_eq!(
                 Position::read(position.id(Epoch(7)).as_bytes()),
                 Some((position, Some(Epoch(7))))
             );
         }
-        assert_eq!(Position::read(b"12.3"), Some((Position { version: 12, known: 3 }, None)));
+        assert_eq!(Position::read(b"12.3"), Some((Position { version: 12, seen: 3 }, None)));
         for id in ["", ".", "1.", ".1", "1.2.3", "-1", "1.99999999999"] {
             assert_eq!(Position::read(id.as_bytes()), None, "{id}");
         }

@@ -24,14 +24,16 @@ pub async fn advance(clients: &Clients, waiter: &mut Waiter) -> bool {
                 waiter.ask(&mut link, question).await;
             }
         }
-        Next::Wait(delay) => _ = timeout(delay, waiter.woken(|it| post(clients, it))).await,
+        Next::Wait(delay) => {
+            _ = timeout(delay, waiter.woken(|it| start_lookout(clients, it))).await;
+        }
         Next::Nothing => return false,
     }
     true
 }
 
 /// Starts a lookout. If that fails, the waiter's polls take longer to find the lock free.
-fn post(clients: &Clients, lookout: Lookout) {
+fn start_lookout(clients: &Clients, lookout: Lookout) {
     if let Some(member) = clients.local() {
         return lookout.follow(member);
     }

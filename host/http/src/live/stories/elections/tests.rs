@@ -12,14 +12,14 @@ struct Nodes {
 impl Nodes {
     /// Both ends of a message.
     fn pass(&mut self, from: u32, to: u32, message: &Observation) {
-        self.see(from, to, &Observation { is_sent: true, ..message.clone() });
-        self.see(to, from, message);
+        self.on_datagram(from, to, &Observation { is_sent: true, ..message.clone() });
+        self.on_datagram(to, from, message);
     }
 
-    fn see(&mut self, own: u32, other: u32, message: &Observation) {
+    fn on_datagram(&mut self, own: u32, other: u32, message: &Observation) {
         self.now_us += 1000;
-        let sight = Observation { at_us: self.now_us, ..message.clone() };
-        self.elections.see(NodeId(own), NodeId(other), &sight);
+        let observation = Observation { at_us: self.now_us, ..message.clone() };
+        self.elections.on_datagram(NodeId(own), NodeId(other), &observation);
     }
 
     /// A new state, with a new timeout.
@@ -124,10 +124,10 @@ fn a_voters_own_requests_count_for_more_than_a_portrait_that_lags() {
         for (own, other) in [(2, 3), (3, 2)] {
             let mut nodes = Nodes::default();
             nodes.enter(own, RoleName::Follower, Outline { leader: Some(1), ..in_term(3) });
-            for (from, sight) in
+            for (from, observation) in
                 [(2, request.clone()), (3, pre_vote(4)), (2, pre_vote_reply(false))]
             {
-                nodes.see(own, other, &Observation { is_sent: from == own, ..sight });
+                nodes.on_datagram(own, other, &Observation { is_sent: from == own, ..observation });
             }
             assert_eq!(nodes.texts()[2], format!("node 2 would not vote for node 3{why}"));
         }
@@ -234,10 +234,10 @@ fn requests_that_arrive_after_their_election_do_not_repeat_it() {
     let mut nodes = Nodes::default();
     nodes.pass(2, 3, &message(Kind::Append, 4));
     nodes.texts();
-    nodes.see(1, 2, &pre_vote(13));
+    nodes.on_datagram(1, 2, &pre_vote(13));
     // Node 5 does not report.
     for request in [pre_vote(4), message(Kind::Vote, 4)] {
-        nodes.see(1, 5, &request);
+        nodes.on_datagram(1, 5, &request);
     }
     assert_eq!(nodes.texts(), [""; 0]);
     nodes.pass(1, 2, &pre_vote(4));

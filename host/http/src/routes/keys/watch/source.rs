@@ -65,8 +65,10 @@ impl Source {
         let (watch, first) = opened.await?;
         let start = from.map_or(watch.next_cursor().version, |from| from.number);
         let (epoch, (sender, updates)) = (watch.epoch(), channel(1));
-        let spawned =
-            thread::Builder::new().name("watch".to_owned()).stack_size(STACK).spawn(move || {
+        let spawned = thread::Builder::new()
+            .name("watch".to_owned())
+            .stack_size(STACK_BYTES)
+            .spawn(move || {
                 forward(watch, first, &sender);
                 drop(permit);
             });
@@ -74,13 +76,15 @@ impl Source {
         Ok(Self { epoch, start, changes: Changes::Session(updates) })
     }
 
-    /// Waits for a change, for at most [`QUIET`].
+    /// Waits for a change, for at most [`KEEP_ALIVE_INTERVAL`].
     pub async fn next(&mut self) -> Result<Update, StoreError> {
         match &mut self.changes {
-            Changes::Local { watch, .. } => match timeout(QUIET, watch.next()).await {
-                Ok(event) => event.map(Update::Changed),
-                Err(_) => Ok(Update::Quiet(watch.next_version())),
-            },
+            Changes::Local { watch, .. } => {
+                match timeout(KEEP_ALIVE_INTERVAL, watch.next()).await {
+                    Ok(event) => event.map(Update::Changed),
+                    Err(_) => Ok(Update::Quiet(watch.next_version())),
+                }
+            }
             Changes::Session(updates) => updates.recv().await.unwrap_or_else(|| {
                 Err(coracle_server::Failure::refused("the watch has failed").into())
             }),
@@ -90,7 +94,8 @@ impl Source {
 
 /// Forwards updates until the watch fails or its client disconnects.
 fn forward(mut watch: Watch, first: Option<Event>, sender: &Sender<Result<Update, StoreError>>) {
-    let mut next = first.map_or_else(|| watch.next_within(QUIET), |first| Ok(Some(first)));
+    let mut next =
+        first.map_or_else(|| watch.next_within(KEEP_ALIVE_INTERVAL), |first| Ok(Some(first)));
     loop {
         let cursor = watch.next_cursor();
         let update = next.map(|event| match event {
@@ -101,11 +106,11 @@ fn forward(mut watch: Watch, first: Option<Event>, sender: &Sender<Result<Update
         if sender.blocking_send(update).is_err() || has_failed {
             return;
         }
-        next = watch.next_within(QUIET);
+        next = watch.next_within(KEEP_ALIVE_INTERVAL);
     }
 }
 
-const STACK: usize = 256 << 10;
+const STACK_BYTES: usize = 256 << 10;
 const FIRST_WAIT: Duration = Duration::from_millis(200);
 /// The interval between keep-alives of an idle stream.
-const QUIET: Duration = Duration::from_secs(5);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
