@@ -22,7 +22,7 @@ pub struct Repaired {
     stream: Box<dyn Stream>,
     state: State,
     /// Received bytes that end within a frame's head or a header block.
-    held: Vec<u8>,
+    buffered: Vec<u8>,
     /// How many of those have been inspected.
     inspected: usize,
 }
@@ -45,7 +45,7 @@ struct Literal<'a> {
 
 impl Repaired {
     pub fn new(stream: Box<dyn Stream>) -> Self {
-        Self { stream, state: State::Start, held: Vec::new(), inspected: 0 }
+        Self { stream, state: State::Start, buffered: Vec::new(), inspected: 0 }
     }
 }
 
@@ -55,26 +55,26 @@ impl AsyncRead for Repaired {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Self { stream, state, held, inspected } = &mut *self;
+        let Self { stream, state, buffered, inspected } = &mut *self;
         while *inspected == 0 {
             let start = buffer.filled().len();
             ready!(Pin::new(&mut *stream).poll_read(context, buffer))?;
             let received = &mut buffer.filled_mut()[start..];
             if received.is_empty() {
-                (*state, *inspected) = (State::Done, held.len());
+                (*state, *inspected) = (State::Done, buffered.len());
                 break;
             }
-            let passed = if held.is_empty() { state.inspect(received) } else { 0 };
-            held.extend_from_slice(&received[passed..]);
+            let passed = if buffered.is_empty() { state.inspect(received) } else { 0 };
+            buffered.extend_from_slice(&received[passed..]);
             buffer.set_filled(start + passed);
             if passed > 0 {
                 return Poll::Ready(Ok(()));
             }
-            *inspected = state.inspect(held);
+            *inspected = state.inspect(buffered);
         }
         let count = buffer.remaining().min(*inspected);
-        buffer.put_slice(&held[..count]);
-        held.drain(..count);
+        buffer.put_slice(&buffered[..count]);
+        buffered.drain(..count);
         *inspected -= count;
         Poll::Ready(Ok(()))
     }
@@ -140,10 +140,10 @@ fn find_authority(mut block: &mut [u8]) -> Option<Literal<'_>> {
 
 fn repair(literal: Literal<'_>) {
     // A longer entry would push others out of the table too early.
-    let is_due = |value: Vec<u8>| {
+    let needs_repair = |value: Vec<u8>| {
         literal.bytes.len() <= value.len() && Authority::try_from(value.as_slice()).is_err()
     };
-    if literal.decode().is_some_and(is_due) {
+    if literal.decode().is_some_and(needs_repair) {
         *literal.head &= !HUFFMAN;
         literal.bytes.fill(b'x');
     }
@@ -216,7 +216,7 @@ const HEADERS: u8 = 1;
 const PADDED: u8 = 0x08;
 const PRIORITY: u8 = 0x20;
 const HUFFMAN: u8 = 0x80;
-/// The place of `:authority` in HPACK's static table.
+/// The index of `:authority` in HPACK's static table.
 const AUTHORITY_INDEX: usize = 1;
 /// The longest frame that clients may send.
 pub const MAX_FRAME_BYTES: u32 = 16 << 10;

@@ -42,7 +42,7 @@ impl EtcdApi {
         Ok(StatusResponse { header: Some(header), ..status })
     }
 
-    /// There is nothing to do.
+    /// Does nothing, since the store needs no defragmentation.
     pub async fn defragment(&self, _: Empty) -> Result<HeaderResponse> {
         Ok(HeaderResponse { header: Some(self.look(|_| ()).await?.1) })
     }
@@ -66,7 +66,7 @@ impl EtcdApi {
         }
     }
 
-    /// Raises the cluster to level 4, and again if it forms anew.
+    /// Raises the cluster to level 4, and does so again if the cluster is recreated.
     pub async fn keep_level_4(self: Arc<Self>) {
         let mut has_warned = false;
         while self.handle.is_running() {
@@ -101,13 +101,13 @@ impl EtcdApi {
 fn members(node: &HostNode<Store>, own_url: &str) -> Vec<ClusterMember> {
     let (own, all) = (node.raft().member().id, &node.raft().configuration().members);
     let ip = |member: &Member| place(&member.address).map(|it| it.ip());
-    let here = all.iter().find(|member| member.member.id == own).and_then(ip);
+    let own_ip = all.iter().find(|member| member.member.id == own).and_then(ip);
     let listed = all.iter().map(|member| {
         let id = member.member.id;
         let url = if id == own {
             Some(own_url.to_owned())
         } else {
-            url_of(node.machine(), id).filter(|url| leads_to(url, ip(member), here))
+            url_of(node.machine(), id).filter(|url| is_reachable(url, ip(member), own_ip))
         };
         ClusterMember {
             id: member_id(id),
@@ -123,15 +123,15 @@ fn members(node: &HostNode<Store>, own_url: &str) -> Vec<ClusterMember> {
     members
 }
 
-/// Whether a URL leads from the machine `here` to a member on the machine `there`. With a loopback
-/// address of another machine, clients would take this member's answers for that one's.
-fn leads_to(url: &str, there: Option<IpAddr>, here: Option<IpAddr>) -> bool {
+/// Whether a URL reaches the member at `member_ip` from `own_ip`. Given a loopback URL of another
+/// machine, clients would mistake this member's answers for that one's.
+fn is_reachable(url: &str, member_ip: Option<IpAddr>, own_ip: Option<IpAddr>) -> bool {
     let authority = url.split_once("://").map_or(url, |(_, rest)| rest);
     let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host);
     let ip = host.trim_matches(['[', ']']).parse::<IpAddr>().map(|ip| ip.to_canonical());
     let is_local = host.eq_ignore_ascii_case("localhost")
         || ip.is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified());
-    !is_local || there.is_some_and(|there| there.is_loopback() || Some(there) == here)
+    !is_local || member_ip.is_some_and(|ip| ip.is_loopback() || Some(ip) == own_ip)
 }
 
 fn status(node: &HostNode<Store>) -> StatusResponse {
@@ -178,13 +178,15 @@ mod tests {
 
     #[test]
     fn a_loopback_url_leads_only_to_members_on_this_machine() {
-        let leads = |url, there: &str| leads_to(url, there.parse().ok(), "10.0.0.1".parse().ok());
+        let reachable = |url, member_ip: &str| {
+            is_reachable(url, member_ip.parse().ok(), "10.0.0.1".parse().ok())
+        };
         for url in ["https://127.0.0.1:2379", "http://[::1]:2379", "http://LocalHost:2379"] {
-            assert!(leads(url, "10.0.0.1") && leads(url, "127.0.0.2"), "{url}");
-            assert!(!leads(url, "10.0.0.2") && !leads(url, "unknown"), "{url}");
+            assert!(reachable(url, "10.0.0.1") && reachable(url, "127.0.0.2"), "{url}");
+            assert!(!reachable(url, "10.0.0.2") && !reachable(url, "unknown"), "{url}");
         }
         for url in ["https://10.0.0.2:2379", "http://db2:2379", "http://[fd00::2]:2379"] {
-            assert!(leads(url, "10.0.0.2") && leads(url, "unknown"), "{url}");
+            assert!(reachable(url, "10.0.0.2") && reachable(url, "unknown"), "{url}");
         }
     }
 }

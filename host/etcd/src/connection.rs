@@ -54,7 +54,7 @@ impl Protocol for EtcdApi {
                 turn.count_call();
                 answer(Arc::clone(&self), Arc::clone(&client), quota.clone(), request)
             });
-            let stream = TokioIo::new(turn.ration(Repaired::new(stream)));
+            let stream = TokioIo::new(turn.throttle(Repaired::new(stream)));
             let mut connection = pin!(builder.serve_connection(stream, service));
             let result = select! {
                 result = turn.run(connection.as_mut()) => result,
@@ -81,7 +81,7 @@ fn builder() -> Builder<TokioExecutor> {
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
         // Clients queue their calls at this limit, so streams that stay open must not reach it.
-        .max_concurrent_streams(MAX_STREAMS + MAX_BRIEF_CALLS)
+        .max_concurrent_streams(MAX_STREAMS + MAX_UNARY_CALLS)
         // Every call that times out while this process stalls arrives together with its reset.
         .max_pending_accept_reset_streams(MAX_CANCELLED_CALLS)
         // These are counted over the whole life of a connection, which may last for years.
@@ -113,7 +113,7 @@ async fn answer(
         && call.peer.foreign(&request).is_none()
         && let Some((status, text)) = call.member.probe(request.uri()).await
     {
-        return Ok(respond(status, "text/plain; charset=utf-8", whole(text.into())));
+        return Ok(respond(status, "text/plain; charset=utf-8", full_body(text.into())));
     }
     Ok(match (route(call, request).await, format) {
         (Ok(body), Format::Json) => respond(StatusCode::OK, JSON, body),
@@ -121,7 +121,7 @@ async fn answer(
         (Err(error), Format::Protobuf) => grpc::refusal(error),
         (Err(error), Format::Json) => {
             let (status, body) = json::error(&error);
-            respond(status, JSON, whole(body))
+            respond(status, JSON, full_body(body))
         }
     })
 }
@@ -136,12 +136,12 @@ async fn route(mut call: Call, request: Request<Incoming>) -> Result<Body> {
             let versions = format!(
                 r#"{{"etcdserver":"{VERSION}","etcdcluster":"{CLUSTER_VERSION}","storage":"{CLUSTER_VERSION}"}}"#
             );
-            return Ok(whole(versions.into()));
+            return Ok(full_body(versions.into()));
         }
         "/health" => {
             let _admitted = call.member.admission.admit(Class::Probe)?;
             call.member.check_linearizable().await?;
-            return Ok(whole(r#"{"health":"true"}"#.into()));
+            return Ok(full_body(r#"{"health":"true"}"#.into()));
         }
         _ => {}
     }
@@ -170,16 +170,16 @@ async fn route(mut call: Call, request: Request<Incoming>) -> Result<Body> {
     let class = if lock_step.is_some() { Class::Read } else { method.class() };
     let admitted = call.member.admission.admit(class)?;
     match method {
-        Method::Unary(unary) => answer_once(&call, unary, request.into_body(), admitted).await,
+        Method::Unary(unary) => answer_unary(&call, unary, request.into_body(), admitted).await,
         // The stream owns a guard, so that its connection is never idle, unless anybody may open it.
         Method::Streaming(method) => {
             let guard = anonymous.ok_or_else(|| call.peer.busy());
-            answer_in_stream(call, method, request.into_body(), guard)
+            answer_streaming(call, method, request.into_body(), guard)
         }
     }
 }
 
-async fn answer_once(
+async fn answer_unary(
     call: &Call,
     unary: Unary,
     body: Incoming,
@@ -192,7 +192,7 @@ async fn answer_once(
     let limit = if method.is_public() { MAX_PUBLIC_BYTES } else { MAX_BODY_BYTES };
     let (mut body, _reservation) = select! {
         biased;
-        read = call.peer.read(body, limit, &mut admitted) => read.map_err(unread)?,
+        read = call.peer.read(body, limit, &mut admitted) => read.map_err(read_error)?,
         error = call.revoked() => return Err(error),
     };
     if !is_json {
@@ -209,13 +209,13 @@ async fn answer_once(
     }
     let response = call.peer.attach(response, (admitted, ticket));
     if is_json {
-        return Ok(whole(response));
+        return Ok(full_body(response));
     }
     let frames = [Frame::data(response), Frame::trailers(grpc::success())];
     Ok(Body::new(StreamBody::new(stream::iter(frames.map(Ok::<_, tonic::Status>)))))
 }
 
-fn answer_in_stream(
+fn answer_streaming(
     call: Call,
     method: Streaming,
     body: Incoming,
@@ -249,7 +249,7 @@ fn authorize(peer: &Peer, headers: &HeaderMap) -> Result<Option<Grant>> {
     peer.grant(token.strip_prefix("Bearer ").unwrap_or(token)).ok_or(error::WRONG_TOKEN).map(Some)
 }
 
-fn unread((status, why): (StatusCode, String)) -> Error {
+fn read_error((status, why): (StatusCode, String)) -> Error {
     match status {
         StatusCode::PAYLOAD_TOO_LARGE => error::TOO_LARGE,
         StatusCode::SERVICE_UNAVAILABLE => error::TOO_MANY_REQUESTS,
@@ -257,7 +257,7 @@ fn unread((status, why): (StatusCode, String)) -> Error {
     }
 }
 
-fn whole(bytes: Bytes) -> Body {
+fn full_body(bytes: Bytes) -> Body {
     Body::new(Full::new(bytes))
 }
 
@@ -274,7 +274,7 @@ const MAX_BODY_BYTES: usize = 2304 << 10;
 /// Requests without a token must not use the memory for long bodies.
 const MAX_PUBLIC_BYTES: usize = 16 << 10;
 /// The calls that a connection can still make when it has all its streams open.
-const MAX_BRIEF_CALLS: u32 = 1024;
+const MAX_UNARY_CALLS: u32 = 1024;
 const MAX_CANCELLED_CALLS: usize = 32_768;
 const WINDOW_BYTES: u32 = 64 << 10;
 /// Finds clients that have vanished while they were watching.

@@ -31,14 +31,14 @@ use crate::watch;
 
 /// The keys of a lock's contenders, or an election's.
 #[derive(Clone)]
-struct Line {
+struct Queue {
     start: Bytes,
     end: Bytes,
 }
 
 /// A contender's key, as one call wrote it.
-struct Place {
-    line: Line,
+struct Contender {
+    queue: Queue,
     kv: KeyValue,
     cluster_id: u64,
 }
@@ -56,27 +56,27 @@ impl EtcdApi {
         Ok(HeaderResponse { header: self.delete_range(request, &Share::default()).await?.header })
     }
 
-    /// Waits until the caller leads. If the call is cancelled, it leaves the line.
+    /// Waits until the caller leads. If the call is cancelled, the caller leaves the queue.
     pub async fn campaign(self: &Arc<Self>, request: CampaignRequest) -> Result<CampaignResponse> {
         let (member, (mut caller, outcome)) = (Arc::clone(self), oneshot::channel());
         // A task of its own outlives the call.
         tokio::spawn(async move {
-            let place = match member.enter(&request).await {
-                Ok(place) => place,
+            let contender = match member.enter(&request).await {
+                Ok(contender) => contender,
                 Err(error) => return drop(caller.send(Err(error))),
             };
             let result = select! {
-                result = member.await_turn(&place) => result,
+                result = member.await_turn(&contender) => result,
                 () = caller.closed() => Err(error::TIMED_OUT),
             };
-            let KeyValue { key, create_revision, lease, .. } = place.kv.clone();
+            let KeyValue { key, create_revision, lease, .. } = contender.kv.clone();
             let leader =
                 LeaderKey { name: request.name, key, rev: create_revision.cast_signed(), lease };
             let result = result
                 .map(|header| CampaignResponse { header: Some(header), leader: Some(leader) });
             let has_failed = result.is_err();
             if caller.send(result).is_err() || has_failed {
-                member.withdraw(&place).await;
+                member.withdraw(&contender).await;
             }
         });
         outcome.await.map_err(|_| error::STOPPED)?
@@ -89,7 +89,7 @@ impl EtcdApi {
         if response.succeeded {
             Ok(HeaderResponse { header: response.header })
         } else {
-            Err(failed("election: not leader"))
+            Err(unknown_error("election: not leader"))
         }
     }
 
@@ -101,21 +101,21 @@ impl EtcdApi {
     }
 
     pub async fn leader(&self, request: LeaderRequest) -> Result<LeaderResponse> {
-        let (contenders, header) = self.contenders(&Line::new(&request.name)).await?;
-        let kv = first(&contenders).ok_or_else(|| failed("election: no leader"))?;
+        let (contenders, header) = self.contenders(&Queue::new(&request.name)).await?;
+        let kv = first(&contenders).ok_or_else(|| unknown_error("election: no leader"))?;
         Ok(LeaderResponse { header: Some(header), kv: Some(kv.clone()) })
     }
 
-    /// Reports the present leader, and then each new leader and each proclamation.
+    /// Reports the current leader, and then each new leader and each proclamation.
     pub async fn observe(
         self: Arc<Self>,
         request: LeaderRequest,
     ) -> Result<BoxStream<'static, Result<LeaderResponse>>> {
-        let line = Line::new(&request.name);
-        let (mut contenders, header) = self.contenders(&line).await?;
+        let queue = Queue::new(&request.name);
+        let (mut contenders, header) = self.contenders(&queue).await?;
         let mut reported = first(&contenders).cloned();
-        let changes = self.changes([(line.start, line.end)], &header);
-        let present =
+        let changes = self.changes([(queue.start, queue.end)], &header);
+        let current =
             reported.clone().map(|kv| Ok(LeaderResponse { header: Some(header), kv: Some(kv) }));
         let later = changes.map_ok(move |WatchResponse { header, events, .. }| {
             let events: Vec<_> = events.into_iter().filter_map(|event| event.kv).collect();
@@ -135,18 +135,18 @@ impl EtcdApi {
             }
             stream::iter(responses)
         });
-        Ok(stream::iter(present).chain(later.try_flatten()).boxed())
+        Ok(stream::iter(current).chain(later.try_flatten()).boxed())
     }
 
     /// Writes the caller's key. One that exists keeps its place.
-    async fn enter(&self, request: &CampaignRequest) -> Result<Place> {
+    async fn enter(&self, request: &CampaignRequest) -> Result<Contender> {
         let lease = match request.lease {
             0 => self.grant(LeaseGrantRequest { ttl: DEFAULT_TTL, id: 0 }).await?.id,
             lease => lease,
         };
-        let (line, sign) = (Line::new(&request.name), if lease < 0 { "-" } else { "" });
+        let (queue, sign) = (Queue::new(&request.name), if lease < 0 { "-" } else { "" });
         let suffix = format!("{sign}{:x}", lease.unsigned_abs());
-        let key = Bytes::from([&line.start, suffix.as_bytes()].concat());
+        let key = Bytes::from([&queue.start, suffix.as_bytes()].concat());
         let read = RangeRequest { key: key.clone(), ..RangeRequest::default() };
         let read = RequestOp { request_range: Some(read), ..RequestOp::default() };
         let success = vec![put(key, request.value.clone(), lease), read];
@@ -154,12 +154,12 @@ impl EtcdApi {
             self.txn(TxnRequest { success, ..TxnRequest::default() }, &Share::default()).await?;
         let kv = response.responses.pop().and_then(|it| it.response_range?.kvs.pop());
         let (kv, header) = kv.zip(response.header).ok_or(error::TIMED_OUT)?;
-        Ok(Place { line, kv, cluster_id: header.cluster_id })
+        Ok(Contender { queue, kv, cluster_id: header.cluster_id })
     }
 
     /// Waits until no older key is left. It keeps waiting while the cluster has no leader.
-    async fn await_turn(self: &Arc<Self>, place: &Place) -> Result<ResponseHeader> {
-        let (own, range) = (&place.kv, place.line.range());
+    async fn await_turn(self: &Arc<Self>, contender: &Contender) -> Result<ResponseHeader> {
+        let (own, range) = (&contender.kv, contender.queue.range());
         loop {
             let (view, header) = match self.read(Store::view).await {
                 Err(error) if error.code == Code::Unavailable && self.handle.is_running() => {
@@ -169,10 +169,10 @@ impl EtcdApi {
                 read => read?,
             };
             let is_own = |key: &[u8], created| *key == own.key && created == own.create_revision;
-            if header.cluster_id != place.cluster_id
+            if header.cluster_id != contender.cluster_id
                 || !view.items(&range).any(|it| is_own(&it.key, it.created))
             {
-                return Err(failed("mutex: session is expired"));
+                return Err(unknown_error("mutex: session is expired"));
             }
             let older = view.items(&range).filter(|it| it.created < own.create_revision);
             let Some(ahead) = older.max_by_key(|it| it.created) else { return Ok(header) };
@@ -189,7 +189,7 @@ impl EtcdApi {
     }
 
     /// Deletes the key of a call that has failed, unless another call with its lease relies on it.
-    async fn withdraw(&self, Place { line, kv, cluster_id }: &Place) {
+    async fn withdraw(&self, Contender { queue, kv, cluster_id }: &Contender) {
         let is_unchanged = Compare {
             target: MODIFIED,
             key: kv.key.clone(),
@@ -202,8 +202,8 @@ impl EtcdApi {
             let is_first = Compare {
                 result: GREATER,
                 target: CREATED,
-                key: line.start.clone(),
-                range_end: line.end.clone(),
+                key: queue.start.clone(),
+                range_end: queue.end.clone(),
                 create_revision: kv.create_revision.cast_signed() - 1,
                 ..Compare::default()
             };
@@ -225,8 +225,11 @@ impl EtcdApi {
         }
     }
 
-    async fn contenders(&self, line: &Line) -> Result<(BTreeMap<Bytes, KeyValue>, ResponseHeader)> {
-        let ((view, header), range) = (self.read(Store::view).await?, line.range());
+    async fn contenders(
+        &self,
+        queue: &Queue,
+    ) -> Result<(BTreeMap<Bytes, KeyValue>, ResponseHeader)> {
+        let ((view, header), range) = (self.read(Store::view).await?, queue.range());
         let all = view.items(&range).map(|item| KeyValue::from(&item));
         Ok((all.map(|kv| (kv.key.clone(), kv)).collect(), header))
     }
@@ -260,7 +263,7 @@ impl EtcdApi {
     }
 }
 
-impl Line {
+impl Queue {
     fn new(name: &[u8]) -> Self {
         Self { start: [name, b"/"].concat().into(), end: [name, b"0"].concat().into() }
     }
@@ -293,12 +296,12 @@ fn delete(key: Bytes) -> RequestOp {
 }
 
 /// etcd gives these errors no code.
-fn failed(text: &'static str) -> Error {
+fn unknown_error(text: &'static str) -> Error {
     Error::new(Code::Unknown, text)
 }
 
 fn missing_leader() -> Error {
-    failed(r#""leader" field must be provided"#)
+    unknown_error(r#""leader" field must be provided"#)
 }
 
 /// The seconds of the lease that a call without one gets, as in etcd.

@@ -67,7 +67,7 @@ impl Error {
         Self::new(Code::ResourceExhausted, format!("coracle: {why}"))
     }
 
-    /// Refuses something that etcd has, and names coracle's way.
+    /// Refuses a feature of etcd. `why` names coracle's alternative.
     pub fn unsupported(why: &str) -> Self {
         Self::new(Code::Unimplemented, format!("coracle: {why}"))
     }

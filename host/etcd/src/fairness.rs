@@ -23,14 +23,14 @@ struct Counts {
 }
 
 /// A stream that yields once its connection has read enough for one turn.
-pub struct Rationed<S> {
+pub struct Throttled<S> {
     stream: S,
     turn: Turn,
 }
 
 impl Turn {
-    pub fn ration<S>(&self, stream: S) -> Rationed<S> {
-        Rationed { stream, turn: self.clone() }
+    pub fn throttle<S>(&self, stream: S) -> Throttled<S> {
+        Throttled { stream, turn: self.clone() }
     }
 
     pub fn count_call(&self) {
@@ -50,7 +50,7 @@ impl Turn {
             self.0.bytes_left.store(bytes, Ordering::Relaxed);
             let poll = connection.as_mut().poll(context);
             // Calls cannot be counted before they are read, and one may take only twenty bytes.
-            if self.0.calls.swap(0, Ordering::Relaxed) > CALLS {
+            if self.0.calls.swap(0, Ordering::Relaxed) > CALLS_PER_TURN {
                 bytes = (bytes / 2).max(MIN_BYTES);
             } else if self.0.bytes_left.load(Ordering::Relaxed) == 0 {
                 bytes = (bytes * 2).min(MAX_BYTES);
@@ -61,7 +61,7 @@ impl Turn {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Rationed<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for Throttled<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -81,7 +81,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Rationed<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Rationed<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for Throttled<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -112,7 +112,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Rationed<S> {
 }
 
 /// About how many calls a turn starts.
-const CALLS: usize = 64;
+const CALLS_PER_TURN: usize = 64;
 const MIN_BYTES: usize = 1 << 10;
 const MAX_BYTES: usize = 64 << 10;
 
@@ -128,10 +128,10 @@ mod tests {
 
     #[test]
     fn a_turn_grows_until_it_has_enough_calls_or_bytes() {
-        for (call_bytes, most) in [(32, 2 * CALLS), (16 << 10, MAX_BYTES / (16 << 10))] {
+        for (call_bytes, most) in [(32, 2 * CALLS_PER_TURN), (16 << 10, MAX_BYTES / (16 << 10))] {
             let (turn, input, calls) = (Turn::default(), vec![0; 1 << 20], Cell::new(0));
             let connection = pin!(async {
-                let (mut stream, mut call) = (turn.ration(&input[..]), vec![0; call_bytes]);
+                let (mut stream, mut call) = (turn.throttle(&input[..]), vec![0; call_bytes]);
                 while stream.read_exact(&mut call).await.is_ok() {
                     turn.count_call();
                     calls.update(|it| it + 1);

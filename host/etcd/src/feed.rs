@@ -111,8 +111,9 @@ impl Backlog {
         self.through = through;
         let archive = node.machine().archive();
         // After a gap each watch searches for itself, outside the member's loop.
-        let is_wanted = !self.has_gap && self.bytes <= BACKLOG_BYTES && archive.reaches(from);
-        match is_wanted.then(|| archive.revisions(&KeyRange::ALL, (from, through), usize::MAX)) {
+        let should_collect = !self.has_gap && self.bytes <= BACKLOG_BYTES && archive.reaches(from);
+        match should_collect.then(|| archive.revisions(&KeyRange::ALL, (from, through), usize::MAX))
+        {
             Some(Ok((revisions, _))) => {
                 let updates = revisions.iter().flat_map(|revision| &revision.updates);
                 self.bytes += updates.map(Update::bytes).sum::<usize>();
@@ -193,7 +194,7 @@ impl Index {
             if lock(&to.mailbox.queue).1 > MAILBOX_BYTES {
                 self.drop_at(to, number);
             } else {
-                Delivery { to, revision: number, updates: Some(updates) }.post();
+                Delivery { to, revision: number, updates: Some(updates) }.enqueue();
             }
         }
         self.revision = number;
@@ -201,7 +202,7 @@ impl Index {
 
     fn drop_at(&mut self, to: Arc<Subscription>, revision: u64) {
         self.remove(&to);
-        Delivery { revision: revision.max(to.from), to, updates: None }.post();
+        Delivery { revision: revision.max(to.from), to, updates: None }.enqueue();
     }
 
     fn remove(&mut self, subscription: &Arc<Subscription>) {
@@ -210,7 +211,7 @@ impl Index {
 }
 
 impl Delivery {
-    fn post(self) {
+    fn enqueue(self) {
         let bytes = self.updates.iter().flatten().map(|update| update.bytes()).sum();
         let mailbox = Arc::clone(&self.to.mailbox);
         let mut queue = lock(&mailbox.queue);

@@ -76,7 +76,7 @@ fn error(status: Status) -> Error {
 /// Joins the short messages that are ready, and passes long ones on as they are.
 struct Frames {
     messages: Fuse<Messages>,
-    /// What has ended the last batch.
+    /// The item that ended the last batch, and is sent next.
     next: Option<Result<Bytes>>,
     has_ended: bool,
 }
@@ -132,5 +132,5 @@ impl Decoder for Raw {
 pub const CONTENT_TYPE: &str = "application/grpc";
 /// Most messages are short, and each stream allocates this.
 const BUFFER_BYTES: usize = 256;
-/// Messages that are ready leave together, up to this size.
+/// Ready messages are sent in one batch, up to this size.
 const BATCH_BYTES: usize = 32 << 10;

@@ -32,8 +32,8 @@ impl EtcdApi {
             Some(rest) => (&CHECKS[..1], rest),
             None => (&CHECKS[..], uri.path().strip_prefix("/readyz")?),
         };
-        let is_meant = |name| rest.is_empty() || rest.strip_prefix('/') == Some(name);
-        checks.iter().find(|(name, _)| is_meant(*name))?;
+        let is_selected = |name| rest.is_empty() || rest.strip_prefix('/') == Some(name);
+        checks.iter().find(|(name, _)| is_selected(*name))?;
         let _admitted = match self.admission.admit(Class::Probe) {
             Ok(admitted) => admitted,
             Err(overload) => {
@@ -44,7 +44,8 @@ impl EtcdApi {
         let excluded: Vec<_> =
             parameters.clone().filter_map(|it| it.strip_prefix("exclude=")).collect();
         let (mut report, mut is_healthy) = (String::new(), true);
-        for (name, check) in checks.iter().filter(|(it, _)| is_meant(*it) && !excluded.contains(it))
+        for (name, check) in
+            checks.iter().filter(|(it, _)| is_selected(*it) && !excluded.contains(it))
         {
             let result = self.check(*check).await;
             is_healthy &= result.is_ok();
@@ -137,7 +138,7 @@ impl EtcdApi {
 /// The share of the keys or of the bytes that is in use, whichever is higher.
 pub fn percent_full(store: &Store) -> u64 {
     let capacity = store.capacity();
-    let percent = |used: u64, most: u64| used.saturating_mul(100) / most.max(1);
+    let percent = |used: u64, limit: u64| used.saturating_mul(100) / limit.max(1);
     percent(store.len() as u64, capacity.keys).max(percent(store.used_bytes(), capacity.bytes))
 }
 

@@ -77,7 +77,7 @@ pub enum CopyError {
 }
 
 impl Source {
-    /// Copies all keys as of the present revision. `progress` gets the number of keys so far, and
+    /// Copies all keys as of the current revision. `progress` gets the number of keys so far, and
     /// of all.
     ///
     /// # Errors
@@ -155,7 +155,7 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    /// The present revision and its number of keys, from a linearizable read.
+    /// The current revision and its number of keys, from a linearizable read.
     fn count(&mut self) -> Result<(ResponseHeader, u64), String> {
         let request = RangeRequest { count_only: true, ..everything() };
         let RangeResponse { header, count, .. } = self.call(RANGE, &request)?;
@@ -199,7 +199,7 @@ impl<'a> Client<'a> {
     }
 
     /// Checks that the `unleased` keys without a lease are still those of the `copied` revision,
-    /// and returns the present one.
+    /// and returns the current one.
     fn check_unchanged(&mut self, copied: u64, unleased: u64) -> Result<u64, CopyError> {
         let (ResponseHeader { revision: latest, .. }, total) = self.count()?;
         if latest == copied {

@@ -150,8 +150,8 @@ impl<T: Json> Json for Vec<T> {
 
     fn write(&self, out: &mut String, names: Names) {
         out.push('[');
-        for (place, item) in self.iter().enumerate() {
-            out.push_str(if place == 0 { "" } else { "," });
+        for (position, item) in self.iter().enumerate() {
+            out.push_str(if position == 0 { "" } else { "," });
             item.write(out, names);
         }
         out.push(']');

@@ -27,7 +27,7 @@ impl EtcdApi {
             Some(revision) => {
                 let (archive, header) = self.read(Store::archive).await?;
                 if !archive.is_recent(revision + 1) {
-                    return self.distant_range(request, revision, archive, header, share).await;
+                    return self.historical_range(request, revision, archive, header, share).await;
                 }
                 (archive.past(&request.range(), revision)?.view(), header)
             }
@@ -41,7 +41,7 @@ impl EtcdApi {
     pub async fn put(&self, request: PutRequest, share: &Share) -> Result<PutResponse> {
         if request.prev_kv {
             let operation = RequestOp { request_put: Some(request), ..RequestOp::default() };
-            return self.alone(operation, share).await?.response_put.ok_or(error::TIMED_OUT);
+            return self.run_single(operation, share).await?.response_put.ok_or(error::TIMED_OUT);
         }
         let (_, header) = self.run(0, vec![request.step()?]).await?;
         Ok(PutResponse { header: Some(header), prev_kv: None })
@@ -55,7 +55,7 @@ impl EtcdApi {
         if request.prev_kv {
             let operation =
                 RequestOp { request_delete_range: Some(request), ..RequestOp::default() };
-            let response = self.alone(operation, share).await?;
+            let response = self.run_single(operation, share).await?;
             return response.response_delete_range.ok_or(error::TIMED_OUT);
         }
         let (response, header) = self.run(0, vec![request.step()?]).await?;
@@ -119,7 +119,7 @@ impl EtcdApi {
     }
 
     /// Answers within the search, because the earlier state may copy much of the store.
-    async fn distant_range(
+    async fn historical_range(
         &self,
         request: RangeRequest,
         revision: u64,
@@ -137,7 +137,7 @@ impl EtcdApi {
         Ok(RangeResponse { header: Some(header), ..answer? })
     }
 
-    async fn alone(&self, operation: RequestOp, share: &Share) -> Result<ResponseOp> {
+    async fn run_single(&self, operation: RequestOp, share: &Share) -> Result<ResponseOp> {
         let request = TxnRequest { success: vec![operation], ..TxnRequest::default() };
         self.txn(request, share).await?.responses.pop().ok_or(error::TIMED_OUT)
     }

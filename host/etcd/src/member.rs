@@ -47,9 +47,9 @@ impl EtcdApi {
 
     /// Keeps `is_leaderless` current until the member stops.
     pub async fn track_leader(self: Arc<Self>) {
-        let (mut view, patience) = (self.view.clone(), 3 * self.options.election_timeout);
+        let (mut view, grace) = (self.view.clone(), 3 * self.options.election_timeout);
         while view.wait_for(|view| !has_leader(view.as_ref())).await.is_ok() {
-            if timeout(patience, view.wait_for(|view| has_leader(view.as_ref()))).await.is_err() {
+            if timeout(grace, view.wait_for(|view| has_leader(view.as_ref()))).await.is_err() {
                 self.is_leaderless.send_replace(true);
             }
             if view.wait_for(|view| has_leader(view.as_ref())).await.is_err() {

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::json::{Json, Names, is_field, write_key};
 
-/// Defines messages with their protobuf and JSON forms. Fields without a tag count on.
+/// Defines messages with their protobuf and JSON forms. A field without a tag takes the next one.
 macro_rules! messages {
     ($($message:ident {
         $($field:ident: $type:ty = ($($prost:tt)*) $([$($name:literal),*])?,)*

@@ -329,7 +329,7 @@ impl Call {
     /// Any user's password is a token of the HTTP API, which then also serves as etcd's token.
     async fn authenticate(&self, request: AuthenticateRequest) -> Result<AuthenticateResponse> {
         if !self.peer.accepts(&request.password) {
-            // Told that, etcd's Go client goes on without a token.
+            // On this error, etcd's Go client continues without a token.
             let needs_token = self.peer.needs_token();
             return Err(if needs_token { error::WRONG_PASSWORD } else { error::NO_AUTHENTICATION });
         }
@@ -339,7 +339,7 @@ impl Call {
 }
 
 impl Format {
-    /// Roughly its bytes for one of protobuf.
+    /// Its approximate size, as a multiple of the size in protobuf.
     const fn expansion(self) -> usize {
         match self {
             Self::Protobuf => 1,
@@ -384,9 +384,9 @@ impl<T: Message + Json> Encode for T {
     }
 }
 
-/// Names coracle's way for a method that it lacks.
+/// The error for an unsupported method, with coracle's alternative.
 fn unsupported(path: &str) -> Error {
-    const WAYS: [(&str, &str); 7] = [
+    const ALTERNATIVES: [(&str, &str); 7] = [
         (
             "auth/",
             "there are no users or roles: use a token of the HTTP API as any user's password",
@@ -399,9 +399,10 @@ fn unsupported(path: &str) -> Error {
         ("/v2", "only etcd's v3 API is served: configure the client for it (`etcd3` in Patroni)"),
     ];
     let lower = path.to_ascii_lowercase();
-    let way = WAYS.iter().rev().find(|(word, _)| lower.contains(word));
-    let way = way.map_or("coracle serves no method at this path", |(_, way)| way);
-    Error::unsupported(&format!("{} is not supported: {way}", path.escape_debug()))
+    let alternative = ALTERNATIVES.iter().rev().find(|(word, _)| lower.contains(word));
+    let alternative =
+        alternative.map_or("coracle serves no method at this path", |(_, alternative)| alternative);
+    Error::unsupported(&format!("{} is not supported: {alternative}", path.escape_debug()))
 }
 
 const CONCURRENT_RENEWALS: usize = 32;

@@ -38,7 +38,7 @@ impl Quota {
         Self { streams, watches, calls, anonymous, lock_steps: Arc::default() }
     }
 
-    /// Admits an ordinary call, so that one connection cannot take all the places of the node.
+    /// Admits an ordinary call. The limit keeps one connection from taking all of the node's slots.
     pub fn call(&self) -> Result<Ticket> {
         Arc::clone(&self.calls).try_acquire_owned().map_err(|_| error::TOO_MANY_REQUESTS)
     }
@@ -47,7 +47,7 @@ impl Quota {
         self.lock_steps.get_or_init(|| Arc::new(Semaphore::new(1)));
     }
 
-    /// Lets the holder of a lease make one change at a time that a flood of others does not refuse.
+    /// Admits one change at a time from a lease's holder, even while other calls flood the node.
     pub fn lock_step(&self) -> Option<Ticket> {
         Arc::clone(self.lock_steps.get()?).try_acquire_owned().ok()
     }

@@ -41,7 +41,7 @@ impl EtcdApi {
         let Some(turns) = self.turns.as_ref().filter(|_| !archive.is_recent(from)) else {
             return Ok((search(&archive), header));
         };
-        // While waiting, it would keep the changes in memory that leave the history.
+        // Holding it while waiting would pin the changes that drop out of the history.
         drop(archive);
         let (handle, turn) = (self.handle.clone(), Arc::clone(&turns.searches[searcher as usize]));
         // A stream is not polled while its client does not read, so it must not hold the turn

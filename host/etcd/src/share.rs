@@ -20,7 +20,7 @@ pub struct Share(Option<Arc<Mutex<State>>>);
 struct State {
     peer: Arc<Peer>,
     lane: Lane,
-    /// The most bytes that the encoding needs for one of protobuf.
+    /// The most bytes that the encoding needs per byte of protobuf.
     expansion: usize,
     /// The parts of the response so far.
     size: Size,

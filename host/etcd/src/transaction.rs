@@ -50,25 +50,25 @@ impl<'a> Program<'a> {
         self.steps.iter().any(|step| matches!(step, Step::Put { .. } | Step::Delete(_)))
     }
 
-    fn add_txn(&mut self, txn: &'a TxnRequest, most: usize) -> Result<Writes<'a>> {
+    fn add_txn(&mut self, txn: &'a TxnRequest, budget: usize) -> Result<Writes<'a>> {
         let longest = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
-        let most = most.checked_sub(longest).ok_or(error::TOO_MANY_OPERATIONS)?;
+        let budget = budget.checked_sub(longest).ok_or(error::TOO_MANY_OPERATIONS)?;
         let compares = txn.compare.iter().map(compare).collect::<Result<_>>()?;
         let ranged = txn.compare.iter().filter(|it| !it.range_end.is_empty());
         self.ranges.extend(ranged.map(|it| key_range(&it.key, &it.range_end)));
         // Both jumps are filled in once the lengths of the branches are known.
         let test = self.steps.len();
         self.steps.push(Step::Skip(0));
-        let mut writes = self.add_branch(&txn.success, most)?;
+        let mut writes = self.add_branch(&txn.success, budget)?;
         let jump = self.steps.len();
         self.steps.push(Step::Skip(0));
-        writes.add(self.add_branch(&txn.failure, most)?);
+        writes.add(self.add_branch(&txn.failure, budget)?);
         self.steps[test] = Step::If { compares, skip: jump - test };
         self.steps[jump] = Step::Skip(self.steps.len() - jump - 1);
         Ok(writes)
     }
 
-    fn add_branch(&mut self, operations: &'a [RequestOp], most: usize) -> Result<Writes<'a>> {
+    fn add_branch(&mut self, operations: &'a [RequestOp], budget: usize) -> Result<Writes<'a>> {
         let mut all = Writes::default();
         for request in operations {
             let mut writes = Writes::default();
@@ -87,7 +87,7 @@ impl<'a> Program<'a> {
                     self.steps.push(delete.step()?);
                     writes.deletes.push(key_range(&delete.key, &delete.range_end));
                 }
-                Operation::Txn(txn) => writes = self.add_txn(txn, most)?,
+                Operation::Txn(txn) => writes = self.add_txn(txn, budget)?,
             }
             if !all.puts.is_disjoint(&writes.puts) || all.undoes(&writes) || writes.undoes(&all) {
                 return Err(error::DUPLICATE_KEY);

@@ -33,16 +33,16 @@ struct Stream {
     /// The rest of the requests that arrived together.
     batch: std::vec::IntoIter<Result<WatchRequest>>,
     /// Whether the cluster was asked for its revision since then.
-    has_asked: bool,
+    has_read_revision: bool,
     /// The deliveries to handle before the next request.
-    owed: usize,
+    pending_deliveries: usize,
     /// Joined with the first watch.
     feed: Option<Arc<Feed>>,
     mailbox: Arc<Mailbox>,
     watches: BTreeMap<i64, Watch>,
     next_id: i64,
     /// A watch that needs these revisions from the history, before anything else is handled.
-    behind: Option<(i64, u64, u64)>,
+    backlog: Option<(i64, u64, u64)>,
     /// Progress to report once the feed has reached this revision, by watch id.
     progress: BTreeMap<i64, u64>,
     timer: Interval,
@@ -71,13 +71,13 @@ pub fn serve(
         share,
         requests: requests.ready_chunks(BATCH_REQUESTS).fuse(),
         batch: Vec::new().into_iter(),
-        has_asked: false,
-        owed: 0,
+        has_read_revision: false,
+        pending_deliveries: 0,
         feed: None,
         mailbox: Arc::default(),
         watches: BTreeMap::new(),
         next_id: 0,
-        behind: None,
+        backlog: None,
         progress: BTreeMap::new(),
         timer,
         output: VecDeque::new(),
@@ -95,21 +95,21 @@ pub fn serve(
 
 impl Stream {
     async fn advance(&mut self) -> Result<()> {
-        if let Some((id, from, through)) = self.behind.take() {
+        if let Some((id, from, through)) = self.backlog.take() {
             return self.catch_up(id, from, through).await;
         }
         if self.report_progress() {
             return Ok(());
         }
-        if self.owed > 0 {
-            self.owed -= 1;
+        if self.pending_deliveries > 0 {
+            self.pending_deliveries -= 1;
             let Some(delivery) = self.mailbox.take() else { return Ok(()) };
             return self.on_delivery(delivery).await;
         }
         if let Some(request) = self.batch.next() {
             self.on_request(request?).await?;
             // Events and requests take turns, so that neither waits for a flood of the other.
-            self.owed = self.mailbox.len();
+            self.pending_deliveries = self.mailbox.len();
             return Ok(());
         }
         let awaited = self.progress.values().min().copied();
@@ -117,15 +117,15 @@ impl Stream {
         select! {
             biased;
             Some(batch) = self.requests.next() => {
-                (self.batch, self.has_asked) = (batch.into_iter(), false);
+                (self.batch, self.has_read_revision) = (batch.into_iter(), false);
             }
             delivery = mailbox.next() => self.on_delivery(delivery).await?,
-            has_ended = reach(feed.as_deref(), awaited) => if has_ended {
+            has_ended = await_revision(feed.as_deref(), awaited) => if has_ended {
                 return Err(new_epoch());
             },
             _ = self.timer.tick() => {
-                let wanting = self.watches.iter().filter(|(_, it)| it.request.progress_notify);
-                self.progress.extend(wanting.map(|(id, _)| (*id, 0)));
+                let subscribed = self.watches.iter().filter(|(_, it)| it.request.progress_notify);
+                self.progress.extend(subscribed.map(|(id, _)| (*id, 0)));
             }
         }
         Ok(())
@@ -197,13 +197,13 @@ impl Stream {
         }
     }
 
-    /// Joins the feed, and returns the present revision. `is_fresh` asks the cluster for that, so that
-    /// a lagging member does not report old changes as new.
+    /// Joins the feed, and returns the current revision. `is_fresh` asks the cluster for it, so
+    /// that a lagging member does not report old changes as new.
     async fn join(&mut self, is_fresh: bool) -> Result<u64> {
         // Without a majority a watch stays open, and continues from this member's state.
         if is_fresh
             && self.member.has_leader()
-            && !std::mem::replace(&mut self.has_asked, true)
+            && !std::mem::replace(&mut self.has_read_revision, true)
             && let Err(error) = self.member.read(|_| ()).await
             && error.code != Code::Unavailable
         {
@@ -220,7 +220,7 @@ impl Stream {
         let subscription = Arc::new(Subscription { id, range, from, mailbox });
         let through = self.feed.as_ref().map_or(0, |feed| feed.subscribe(&subscription));
         // Even if nothing is missing, the revision may have been compacted.
-        self.behind = Some((id, from, through));
+        self.backlog = Some((id, from, through));
         subscription
     }
 
@@ -241,7 +241,7 @@ impl Stream {
                 if taken == Err(error::NO_MEMORY) {
                     // Each waiting stream would keep a page of its own.
                     drop(revisions);
-                    self.behind = Some((id, from, through));
+                    self.backlog = Some((id, from, through));
                     return self.share.wait().await;
                 }
                 taken?;
@@ -249,7 +249,7 @@ impl Stream {
                     .iter()
                     .flat_map(|it| it.updates.iter().map(|update| (it.number, update)));
                 self.send(id, &mut updates);
-                self.behind = (next <= through).then_some((id, next, through));
+                self.backlog = (next <= through).then_some((id, next, through));
             }
             Err(error) => {
                 self.remove(id);
@@ -324,7 +324,7 @@ impl Stream {
         let Some(settled) = feed.and_then(|feed| feed.settled(&self.mailbox)) else { return false };
         let due: Vec<_> = self.progress.extract_if(.., |_, awaited| *awaited <= settled).collect();
         for (id, _) in &due {
-            // A watch of the future would resume too early.
+            // A watch that starts at a future revision would resume too early.
             let has_begun = |watch: &Watch| watch.subscription.from <= settled + 1;
             if self.watches.get(id).map_or_else(|| self.watches.values().all(has_begun), has_begun)
             {
@@ -368,7 +368,7 @@ impl Drop for Stream {
 }
 
 /// Waits until the feed has dispatched a revision. Returns true if it ends first.
-async fn reach(feed: Option<&Feed>, revision: Option<u64>) -> bool {
+async fn await_revision(feed: Option<&Feed>, revision: Option<u64>) -> bool {
     let Some(feed) = feed else { return std::future::pending().await };
     // Idle streams must not wake for every revision.
     let mut updates = if revision.is_some() { &feed.dispatched } else { &feed.running }.clone();

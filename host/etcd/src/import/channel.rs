@@ -46,7 +46,7 @@ impl Channel {
             Some(_) => ("https", "; if etcd asks for a client certificate, check --cert and --key"),
             None => ("http", "; is this etcd's client port? If it uses TLS, pass --cacert"),
         };
-        let sender = runtime.block_on(within(timeout, async {
+        let sender = runtime.block_on(with_timeout(timeout, async {
             let stream = TcpStream::connect(endpoint.authority.as_str()).await.map_err(text)?;
             stream.set_nodelay(true).map_err(text)?;
             let sender = match tls {
@@ -92,16 +92,16 @@ impl Channel {
     async fn exchange(&self, request: Request<()>, body: Bytes) -> Result<(Status, Bytes), String> {
         let broken = |error: h2::Error| format!("the connection broke: {error}{}", self.hint);
         let mut sender =
-            within(self.timeout, self.sender.clone().ready()).await?.map_err(broken)?;
+            with_timeout(self.timeout, self.sender.clone().ready()).await?.map_err(broken)?;
         let (response, mut stream) = sender.send_request(request, false).map_err(broken)?;
         stream.send_data(body, true).map_err(broken)?;
         let (head, mut stream) =
-            within(self.timeout, response).await?.map_err(broken)?.into_parts();
+            with_timeout(self.timeout, response).await?.map_err(broken)?.into_parts();
         if head.status != StatusCode::OK {
             return Err(format!("{NOT_ETCD} (HTTP status {})", head.status));
         }
         let mut body = Vec::new();
-        while let Some(chunk) = within(self.timeout, stream.data()).await? {
+        while let Some(chunk) = with_timeout(self.timeout, stream.data()).await? {
             let chunk = chunk.map_err(broken)?;
             stream.flow_control().release_capacity(chunk.len()).map_err(broken)?;
             body.extend_from_slice(&chunk);
@@ -109,7 +109,7 @@ impl Channel {
                 return Err(NOT_ETCD.to_owned());
             }
         }
-        let trailers = within(self.timeout, stream.trailers()).await?.map_err(broken)?;
+        let trailers = with_timeout(self.timeout, stream.trailers()).await?.map_err(broken)?;
         // A refusal may have its status among the headers.
         let status = Status::from_header_map(&trailers.unwrap_or(head.headers));
         Ok((status.ok_or(NOT_ETCD)?, body.into()))
@@ -135,7 +135,7 @@ async fn handshake(
     Ok(sender)
 }
 
-async fn within<T>(timeout: Duration, work: impl Future<Output = T>) -> Result<T, String> {
+async fn with_timeout<T>(timeout: Duration, work: impl Future<Output = T>) -> Result<T, String> {
     let result = tokio::time::timeout(timeout, work).await;
     result.map_err(|_| format!("no answer within {timeout:?}; --timeout waits longer"))
 }

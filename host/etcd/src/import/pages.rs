@@ -87,9 +87,9 @@ mod tests {
         keys.dedup();
         let (mut pages, mut done, mut requests, mut counted) = (Pages::new(), 0, 0, 0);
         while let Some((start, end)) = pages.next_range() {
-            let place = |bound: &[u8]| keys.partition_point(|key| **key < *bound);
-            let range = &keys[place(start)..if end == [0] { keys.len() } else { place(end) }];
-            assert_eq!(place(start), done, "a key is skipped or repeated");
+            let position = |bound: &[u8]| keys.partition_point(|key| **key < *bound);
+            let range = &keys[position(start)..if end == [0] { keys.len() } else { position(end) }];
+            assert_eq!(position(start), done, "a key is skipped or repeated");
             let sent = &range[..range.len().min(PAGE_KEYS)];
             done += sent.len();
             requests += 1;

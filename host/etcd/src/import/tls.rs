@@ -36,14 +36,14 @@ impl Tls {
         for certificate in &trusted {
             roots.add(certificate.clone()).map_err(|error| named(&self.authorities, error))?;
         }
-        let usual =
+        let inner =
             WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
-        let usual = usual.build().map_err(|error| named(&self.authorities, error))?;
+        let inner = inner.build().map_err(|error| named(&self.authorities, error))?;
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Verifier { usual, trusted }));
+            .with_custom_certificate_verifier(Arc::new(Verifier { inner, trusted }));
         let mut config = match &self.identity {
             Some((chain, key)) => {
                 builder.with_client_cert_resolver(Arc::new(identity(chain, key, &provider)?))
@@ -58,24 +58,24 @@ impl Tls {
 /// Also accepts a certificate that is itself among the trusted ones, as etcdctl does.
 #[derive(Debug)]
 struct Verifier {
-    usual: Arc<WebPkiServerVerifier>,
+    inner: Arc<WebPkiServerVerifier>,
     trusted: Vec<CertificateDer<'static>>,
 }
 
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
-        own: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         chain: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        match self.usual.verify_server_cert(own, chain, name, ocsp, now) {
+        match self.inner.verify_server_cert(end_entity, chain, name, ocsp, now) {
             Err(rustls::Error::InvalidCertificate(why))
-                if lacks_only_an_issuer(&why) && self.trusted.iter().any(|it| it == own) =>
+                if lacks_only_an_issuer(&why) && self.trusted.iter().any(|it| it == end_entity) =>
             {
-                verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
+                verify_server_name(&ParsedCertificate::try_from(end_entity)?, name)?;
                 Ok(ServerCertVerified::assertion())
             }
             verdict => verdict,
@@ -88,7 +88,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.usual.verify_tls12_signature(message, certificate, signature)
+        self.inner.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -97,11 +97,11 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.usual.verify_tls13_signature(message, certificate, signature)
+        self.inner.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.usual.supported_verify_schemes()
+        self.inner.supported_verify_schemes()
     }
 }
 
