@@ -57,9 +57,9 @@ impl FromStr for Address {
         let ip: IpAddr = ip.parse().map_err(|_| {
             format!("{text:?} is not an address: write 10.0.0.100/24 or fd00::100/64")
         })?;
-        let (usual, bits) = if ip.is_ipv4() { (24, 32) } else { (64, 128) };
+        let (typical, bits) = if ip.is_ipv4() { (24, 32) } else { (64, 128) };
         let prefix =
-            prefix.ok_or_else(|| format!("{ip} needs a prefix length, such as {ip}/{usual}"))?;
+            prefix.ok_or_else(|| format!("{ip} needs a prefix length, such as {ip}/{typical}"))?;
         let prefix = prefix.parse().ok().filter(|prefix| (1..=bits).contains(prefix));
         let prefix =
             prefix.ok_or_else(|| format!("the prefix length of {ip} must be 1 to {bits}"))?;
@@ -99,12 +99,13 @@ fn gratuitous_arp(ip: Ipv4Addr, mac: [u8; 6]) -> Vec<u8> {
 
 /// RFC 4861, section 7.2.6: to all nodes.
 fn neighbour_advertisement(ip: Ipv6Addr, mac: [u8; 6], flags: u8) -> Vec<u8> {
-    let (ip, all) = (ip.octets(), Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1).octets());
+    let (ip, all_nodes) = (ip.octets(), Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1).octets());
     let mut message = [&[136, 0, 0, 0, flags, 0, 0, 0][..], &ip, &[2, 1], &mac].concat();
-    let sum = checksum(&[&ip[..], &all, &[0, 32, 0, 58], &message].concat());
+    let sum = checksum(&[&ip[..], &all_nodes, &[0, 32, 0, 58], &message].concat());
     message[2..4].copy_from_slice(&sum);
     let header = [0x60, 0, 0, 0, 0, 32, 58, 255];
-    [&[0x33, 0x33, 0, 0, 0, 1][..], &mac, &[0x86, 0xdd], &header, &ip, &all, &message].concat()
+    [&[0x33, 0x33, 0, 0, 0, 1][..], &mac, &[0x86, 0xdd], &header, &ip, &all_nodes, &message]
+        .concat()
 }
 
 /// RFC 1071, for an even number of bytes.

@@ -37,7 +37,7 @@ pub struct Agent {
     /// Whether a start has succeeded in this turn.
     has_run: bool,
     reset: Reset,
-    /// Why the service has left, if an earlier agent has ended without saying so.
+    /// The departure reason to report if an earlier agent exited without giving one.
     silent_departure: &'static str,
     /// The checks of an idle machine, if the service has only addresses.
     standby: Option<Monitor>,
@@ -47,10 +47,10 @@ pub struct Agent {
     is_queued: bool,
     /// The last renewal, until the lock is lost or released.
     held: Option<Held>,
-    /// Whether the place in line is gone, and has yet to be released.
+    /// Whether the place in the queue is lost, but not yet released.
     is_lost: bool,
     /// Why this machine cannot run the service now.
-    obstacle: Option<String>,
+    unready_reason: Option<String>,
     is_terminating: bool,
     /// Whether processes may have survived the last stop.
     is_in_doubt: bool,
@@ -162,7 +162,7 @@ impl Agent {
             is_queued: false,
             held: None,
             is_lost: false,
-            obstacle: None,
+            unready_reason: None,
             is_terminating: false,
             is_in_doubt: false,
             restarts: 0,
@@ -187,11 +187,11 @@ impl Agent {
             Event::View(view) => self.on_view(view, now),
             Event::Done(outcome) => self.on_done(outcome, now),
             Event::Checked(outcome) => {
-                // What has failed here has been repaired, so there is nothing to wait for.
+                // The failure here is repaired, so the backoff can end.
                 if outcome.is_ok() && self.standby.as_ref().and_then(Monitor::problem).is_some() {
                     self.retry_at = Duration::ZERO;
                 }
-                if let Some(monitor) = self.checks() {
+                if let Some(monitor) = self.active_monitor() {
                     monitor.on_check(outcome, now);
                 }
             }
@@ -212,7 +212,7 @@ impl Agent {
                 }
             }
             Event::Unguarded if matches!(self.phase, Phase::Starting(_) | Phase::Running(_)) => {
-                match self.lapse(now) {
+                match self.lapse_reason(now) {
                     Some(why) => self.leave(why, now),
                     None => self.fail(Some(Step::Guard), "its guard has ended", now),
                 }
@@ -223,7 +223,7 @@ impl Agent {
                 }
             }
             Event::Doubt => self.is_in_doubt = true,
-            Event::Ready(outcome) => self.obstacle = outcome.err(),
+            Event::Ready(outcome) => self.unready_reason = outcome.err(),
             Event::Objection(objection) => self.on_objection(objection, now),
             Event::Terminate => self.is_terminating = true,
         }
@@ -317,8 +317,8 @@ impl Agent {
     }
 
     fn decide_idle(&mut self, now: Duration, date: Duration) {
-        let is_willing = !self.is_terminating
-            && self.obstacle.is_none()
+        let is_eligible = !self.is_terminating
+            && self.unready_reason.is_none()
             && self.retry_at <= now
             && self.placement.may_queue(now);
         if !self.is_queued {
@@ -326,7 +326,7 @@ impl Agent {
                 self.phase = Phase::Exited;
                 self.publish(now);
                 self.actions.push_back(Action::Exit);
-            } else if is_willing {
+            } else if is_eligible {
                 self.is_queued = true;
                 self.actions.push_back(Action::Queue);
             }
@@ -334,7 +334,7 @@ impl Agent {
         }
         let token = self.held.map(|held| held.token);
         let is_new = token.is_some_and(|token| token != self.report.token);
-        if !is_willing || self.is_lost || is_new && self.placement.must_yield(now) {
+        if !is_eligible || self.is_lost || is_new && self.placement.must_yield(now) {
             return self.release();
         }
         let Some(token) = token.filter(|_| self.deadlines().is_some_and(|it| now < it.start))
@@ -355,7 +355,8 @@ impl Agent {
         self.begin_start(Step::Guard, now);
     }
 
-    /// What answers at the addresses of a service without processes runs on every machine.
+    /// A service with only addresses relies on a program that runs everywhere, so standbys check
+    /// too.
     fn check_standby(&mut self, now: Duration) {
         if !self.has_only_addresses() || !matches!(self.phase, Phase::Idle) {
             self.standby = None;
@@ -371,7 +372,7 @@ impl Agent {
         self.definition.addresses().count() == self.definition.resources.len()
     }
 
-    fn checks(&mut self) -> Option<&mut Monitor> {
+    fn active_monitor(&mut self) -> Option<&mut Monitor> {
         match &mut self.phase {
             Phase::Running(monitor) => Some(monitor.as_mut()),
             _ => self.standby.as_mut(),
@@ -379,19 +380,21 @@ impl Agent {
     }
 
     /// Why the lock no longer covers the service, if so.
-    fn lapse(&self, now: Duration) -> Option<&'static str> {
+    fn lapse_reason(&self, now: Duration) -> Option<&'static str> {
         let is_valid = self.deadlines().is_some_and(|deadlines| now < deadlines.stop);
         (!is_valid).then_some("its lock was not renewed in time")
     }
 
     fn reason_to_leave(&self, now: Duration) -> Option<String> {
-        if let Some(why) = self.lapse(now).or(self.is_terminating.then_some(SHUT_DOWN)) {
+        if let Some(why) = self.lapse_reason(now).or(self.is_terminating.then_some(SHUT_DOWN)) {
             return Some(why.to_owned());
         }
         if self.placement.is_paused() {
             return None;
         }
-        self.obstacle.clone().or_else(|| self.placement.reason_to_move(now).map(str::to_owned))
+        self.unready_reason
+            .clone()
+            .or_else(|| self.placement.reason_to_move(now).map(str::to_owned))
     }
 
     fn limit_start(&mut self, now: Duration) {
@@ -424,9 +427,9 @@ impl Agent {
         }
         if self.placement.is_paused() {
             // The operator may have restarted it, so it gets its start period again afterwards.
-            monitor.excuse(now);
+            monitor.restart_grace(now);
         } else if let Some(why) = monitor.failing_check().filter(|_| has_better_standby) {
-            // Neither a restart nor the start period can repair what answers at an address.
+            // Neither a restart nor the start period can repair the program behind an address.
             self.fail(None, &why, now);
         } else if let Some((culprit, why)) = monitor.failure() {
             self.second_chance = monitor.second_chance();
@@ -499,7 +502,7 @@ impl Agent {
 
     fn on_done(&mut self, outcome: Result<(), String>, now: Duration) {
         match self.phase {
-            Phase::Starting(step) => match (step.next(), self.lapse(now), outcome) {
+            Phase::Starting(step) => match (step.next(), self.lapse_reason(now), outcome) {
                 (_, Some(why), _) => self.leave(why, now),
                 (_, None, Err(why)) => self.fail_start(step, &why, now),
                 (next, None, Ok(())) if next < self.definition.resources.len() => {
@@ -535,17 +538,18 @@ impl Agent {
     fn publish(&mut self, now: Duration) {
         self.report.state = self.state(now);
         self.report.paused =
-            self.placement.is_paused() && (self.report.paused || !self.is_in_the_way(now));
+            self.placement.is_paused() && (self.report.paused || !self.still_controls_units(now));
         self.report.is_slow = self.is_slow(now);
         self.report.health = if self.has_failed { Health::Failing } else { Health::Unchecked };
         if self.report.state == State::Standby {
-            self.report.problem = self.standby.as_ref().and_then(Monitor::doubt).map(shorten);
+            self.report.problem =
+                self.standby.as_ref().and_then(Monitor::standby_problem).map(shorten);
         }
         if let Phase::Running(monitor) = &self.phase {
             self.report.health = monitor.health();
             self.report.problem = monitor.problem().map(shorten);
         } else if self.report.state == State::Unready {
-            self.report.problem = self.obstacle.as_deref().map(shorten);
+            self.report.problem = self.unready_reason.as_deref().map(shorten);
         }
         if let Some(cause) = self.placement.cause(self.report.token) {
             self.report.cause = Some(shorten(&cause));
@@ -553,7 +557,7 @@ impl Agent {
         let Some(view) = self.placement.view() else { return };
         let is_stored = view.reports.get(self.placement.machine()) == Some(&self.report);
         let is_due = self.published.as_ref().is_none_or(|(report, at)| {
-            *report != self.report || !is_stored && *at + PUBLISH_AGAIN <= now
+            *report != self.report || !is_stored && *at + REPUBLISH_INTERVAL <= now
         });
         if is_due {
             self.published = Some((self.report.clone(), now));
@@ -569,7 +573,7 @@ impl Agent {
             }
             state => state == State::Stopping,
         };
-        is_unlimited && self.busy_since + SLOW <= now
+        is_unlimited && self.busy_since + SLOW_AFTER <= now
     }
 
     fn state(&self, now: Duration) -> State {
@@ -583,7 +587,7 @@ impl Agent {
             Phase::Exited => State::Offline,
             Phase::Idle if self.is_terminating => State::Offline,
             Phase::Idle if self.placement.is_in_maintenance() => State::Maintenance,
-            Phase::Idle if self.obstacle.is_some() => State::Unready,
+            Phase::Idle if self.unready_reason.is_some() => State::Unready,
             Phase::Idle if now < self.retry_at => State::Failed,
             // It waits for a fresh renewal, to restart.
             Phase::Idle if self.held.is_some_and(|it| it.token == self.report.token) => {
@@ -617,7 +621,7 @@ fn shorten(text: &str) -> String {
 
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
-const SLOW: Duration = Duration::from_secs(60);
+const SLOW_AFTER: Duration = Duration::from_secs(60);
 /// The longest timeout that a Raspberry Pi's watchdog accepts.
 const IDLE_WATCHDOG_SECONDS: u32 = 15;
-const PUBLISH_AGAIN: Duration = Duration::from_secs(3);
+const REPUBLISH_INTERVAL: Duration = Duration::from_secs(3);

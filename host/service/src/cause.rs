@@ -1,6 +1,6 @@
 //! The reasons that reports state, and that other agents act on.
 //!
-//! The store holds them as words, and agents of different versions compare those. So they are a
+//! The store holds them as text, and agents of different versions compare that. So they are a
 //! stored format: never reword them, and read them only here.
 
 use crate::Report;

@@ -42,8 +42,8 @@ impl Deadlines {
     /// The longest lifetime that an address can be given now, if any.
     #[must_use]
     pub fn lifetime(&self, now: Duration) -> Option<Grant> {
-        let seconds = self.until.saturating_sub(now + LATENESS + SLACK).as_secs();
-        let before = self.until.saturating_sub(LATENESS + Duration::from_secs(seconds));
+        let seconds = self.until.saturating_sub(now + EXPIRY_ROUNDING + SLACK).as_secs();
+        let before = self.until.saturating_sub(EXPIRY_ROUNDING + Duration::from_secs(seconds));
         Some(Grant { seconds: u32::try_from(seconds).ok().filter(|it| *it > 0)?, before })
     }
 
@@ -52,14 +52,15 @@ impl Deadlines {
     /// Linux feeds it once more when its owner dies, so two timeouts must fit into the validity.
     pub(crate) fn feed(&self, now: Duration, ttl: Duration) -> Option<Grant> {
         let seconds = Self::watchdog_seconds(ttl);
-        let before = self.until.saturating_sub(LATENESS + 2 * Duration::from_secs(seconds.into()));
+        let before =
+            self.until.saturating_sub(EXPIRY_ROUNDING + 2 * Duration::from_secs(seconds.into()));
         (now + SLACK <= before).then_some(Grant { seconds, before })
     }
 
     /// The time after a feed within which a watchdog must fire, while a service with this TTL is active.
     #[must_use]
     pub fn watchdog_seconds(ttl: Duration) -> u32 {
-        let seconds = ((ttl / 100 * 98).saturating_sub(LATENESS + SLACK) / 4).as_secs();
+        let seconds = ((ttl / 100 * 98).saturating_sub(EXPIRY_ROUNDING + SLACK) / 4).as_secs();
         u32::try_from(seconds).unwrap_or(u32::MAX)
     }
 }
@@ -67,7 +68,7 @@ impl Deadlines {
 /// The least time that the service manager gets to kill the units.
 const KILL_MARGIN: Duration = Duration::from_millis(250);
 /// The kernel rounds the expiry of an address up by at most 250 ms.
-const LATENESS: Duration = Duration::from_millis(300);
+const EXPIRY_ROUNDING: Duration = Duration::from_millis(300);
 /// The least time that the caller gets to use a [`Grant`].
 const SLACK: Duration = Duration::from_millis(250);
 
@@ -102,7 +103,10 @@ mod tests {
             for now in milliseconds(0, 13_000) {
                 let Some(Grant { seconds, before }) = deadlines.lifetime(now) else { continue };
                 assert!(now + SLACK <= before);
-                assert!(before + Duration::from_secs(seconds.into()) + LATENESS <= deadlines.until);
+                assert!(
+                    before + Duration::from_secs(seconds.into()) + EXPIRY_ROUNDING
+                        <= deadlines.until
+                );
             }
         }
     }
@@ -113,7 +117,10 @@ mod tests {
             let deadlines = Deadlines::new(&held(ttl), true);
             let Grant { seconds, before } = deadlines.feed(deadlines.start, ttl).unwrap();
             let timeout = Duration::from_secs(seconds.into());
-            assert!(seconds > 0 && before + 2 * timeout + LATENESS <= deadlines.until, "{ttl:?}");
+            assert!(
+                seconds > 0 && before + 2 * timeout + EXPIRY_ROUNDING <= deadlines.until,
+                "{ttl:?}"
+            );
             assert!(deadlines.kill < before - SLACK + timeout, "{ttl:?}");
             assert_eq!(deadlines.feed(before, ttl), None);
         }

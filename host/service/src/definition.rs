@@ -91,15 +91,15 @@ impl Definition {
     /// The lock's span: 2.5 s by default, or 10 s with a watchdog.
     #[must_use]
     pub fn ttl(&self) -> Duration {
-        let usual = if self.watchdog.is_some() { WATCHDOG_TTL } else { USUAL_TTL };
-        self.ttl.unwrap_or(usual)
+        let default = if self.watchdog.is_some() { WATCHDOG_TTL } else { DEFAULT_TTL };
+        self.ttl.unwrap_or(default)
     }
 
     /// How long its containers may crash before that counts.
     #[must_use]
     pub fn start_period(&self) -> Duration {
-        let of_check = self.check.as_ref().map(|check| check.start_period);
-        of_check.or(self.start_period).unwrap_or(Check::START_PERIOD)
+        let from_check = self.check.as_ref().map(|check| check.start_period);
+        from_check.or(self.start_period).unwrap_or(Check::START_PERIOD)
     }
 
     /// Its units, in order.
@@ -322,7 +322,7 @@ const fn usual_failures() -> u32 {
 
 const MAX_RESOURCES: usize = 32;
 /// With an election and a start, a dead machine's service is back within 3.2 s.
-const USUAL_TTL: Duration = Duration::from_millis(2500);
+const DEFAULT_TTL: Duration = Duration::from_millis(2500);
 const WATCHDOG_TTL: Duration = Duration::from_secs(10);
 const MIN_TTL_WITH_ADDRESS: Duration = Duration::from_secs(2);
 const MIN_TTL_WITH_WATCHDOG: Duration = Duration::from_secs(5);

@@ -193,7 +193,7 @@ fn problems(service: &ServiceStatus) -> Vec<Problem> {
             }
         }
     }
-    if service.recent_failovers >= RESTLESS {
+    if service.recent_failovers >= FLAPPING_FAILOVERS {
         let text = format!("has failed over {} times in ten minutes", service.recent_failovers);
         problems.push(problem(Diagnosis::ServiceRestless, &text));
     }
@@ -207,8 +207,8 @@ fn problems(service: &ServiceStatus) -> Vec<Problem> {
     problems
 }
 
-/// From this many recent failovers on, a service keeps moving.
-const RESTLESS: usize = 3;
+/// A service with this many recent failovers is flapping.
+const FLAPPING_FAILOVERS: usize = 3;
 
 #[cfg(test)]
 mod tests {

@@ -74,9 +74,9 @@ impl ServiceStatus {
             ..Self::new(name, view, &details_of(name, view, &listing.items), date)
         };
         let mut all: Vec<_> = views.iter().map(status).collect();
-        for place in 0..all.len() {
-            let shared = all[place].shared_with(&all);
-            all[place].warnings.extend(shared);
+        for position in 0..all.len() {
+            let shared = all[position].shared_with(&all);
+            all[position].warnings.extend(shared);
         }
         count_followers_as_standbys(&mut all);
         Ok(all)
@@ -198,17 +198,17 @@ impl ServiceStatus {
 /// that service and both run on the same machine.
 fn count_followers_as_standbys(all: &mut [ServiceStatus]) {
     let find = |all: &[ServiceStatus]| {
-        all.iter().enumerate().find_map(|(place, own)| {
+        all.iter().enumerate().find_map(|(position, service)| {
             let would_take_over = |machine: &Standing| {
-                let name = own.followers.get(&machine.name);
+                let name = service.followers.get(&machine.name);
                 let followed = all.iter().find(|it| Some(&it.summary.service) == name);
                 machine.state == State::Unready
                     && followed.is_some_and(|followed| {
-                        followed.summary.machine == own.summary.machine
+                        followed.summary.machine == service.summary.machine
                             && followed.standbys().any(|it| it.name == machine.name)
                     })
             };
-            Some((place, own.summary.machines.iter().position(would_take_over)?))
+            Some((position, service.summary.machines.iter().position(would_take_over)?))
         })
     };
     // A follower may be followed in turn.

@@ -23,7 +23,7 @@ pub(super) struct Monitor {
     /// Counted failures in a row.
     failures: u32,
     /// All failures in a row, also those in the start period.
-    streak: u32,
+    all_failures: u32,
     /// Why the last check failed.
     problem: Option<String>,
     /// Where a restart must begin because a resource has stopped, and which that is.
@@ -64,7 +64,7 @@ impl Monitor {
             second_chance,
             is_overdue: false,
             failures: 0,
-            streak: 0,
+            all_failures: 0,
             problem: None,
             fault: None,
             crashes: BTreeMap::new(),
@@ -101,7 +101,7 @@ impl Monitor {
         let counts = !self.is_recovering && (has_passed || check.start_period <= age);
         self.failures =
             if outcome.is_err() && counts { self.failures.saturating_add(1) } else { 0 };
-        self.streak = if outcome.is_err() { self.streak.saturating_add(1) } else { 0 };
+        self.all_failures = if outcome.is_err() { self.all_failures.saturating_add(1) } else { 0 };
         self.problem = outcome.err().map(|why| format!("the check has failed: {why}"));
         self.check_at = Some(now + check.interval);
     }
@@ -140,8 +140,8 @@ impl Monitor {
 
     /// Forgets the crashes of containers that have stayed up since.
     pub(super) fn forget_crashes(&mut self, now: Duration) {
-        self.crash.take_if(|crash| crash.at + RECOVERED <= now);
-        self.crashes.retain(|_, (_, at)| now < *at + STABLE);
+        self.crash.take_if(|crash| crash.at + RECOVERED_AFTER <= now);
+        self.crashes.retain(|_, (_, at)| now < *at + STABLE_AFTER);
     }
 
     fn crash_loop(&self) -> Option<&Crash> {
@@ -149,11 +149,11 @@ impl Monitor {
     }
 
     /// Restarts the start period if the service is failing.
-    pub(super) fn excuse(&mut self, now: Duration) {
+    pub(super) fn restart_grace(&mut self, now: Duration) {
         if self.problem().is_some() {
             (self.started, self.passed_after, self.failures) = (now, None, 0);
             (self.second_chance, self.is_overdue) = (None, false);
-            (self.streak, self.is_unproven) = (0, false);
+            (self.all_failures, self.is_unproven) = (0, false);
             self.crashes.clear();
             self.crash = None;
         }
@@ -167,14 +167,16 @@ impl Monitor {
         if let Some(crash) = self.crash_loop() {
             return Some((Some(crash.step), crash.why.clone()));
         }
-        let is_over = self.check.as_ref().is_some_and(|check| self.failures >= check.failures);
-        self.problem.clone().filter(|_| is_over || self.is_overdue).map(|why| (None, why))
+        let is_at_threshold =
+            self.check.as_ref().is_some_and(|check| self.failures >= check.failures);
+        self.problem.clone().filter(|_| is_at_threshold || self.is_overdue).map(|why| (None, why))
     }
 
     /// Why the check fails, if it has done so often enough, whatever the start period.
     pub(super) fn failing_check(&self) -> Option<String> {
-        let is_over = self.check.as_ref().is_some_and(|check| self.streak >= check.failures);
-        self.problem.clone().filter(|_| is_over)
+        let is_at_threshold =
+            self.check.as_ref().is_some_and(|check| self.all_failures >= check.failures);
+        self.problem.clone().filter(|_| is_at_threshold)
     }
 
     /// How long a restart may take, if the service was healthy and only its check has failed.
@@ -189,7 +191,7 @@ impl Monitor {
     pub(super) fn is_stable(&self, now: Duration) -> bool {
         matches!(self.health(), Health::Healthy | Health::Unchecked)
             && self.crashes.is_empty()
-            && self.started + STABLE <= now
+            && self.started + STABLE_AFTER <= now
     }
 
     pub(super) fn health(&self) -> Health {
@@ -204,7 +206,7 @@ impl Monitor {
     }
 
     /// Its problem, or else that no check has ended yet.
-    pub(super) fn doubt(&self) -> Option<&str> {
+    pub(super) fn standby_problem(&self) -> Option<&str> {
         self.problem()
             .or((self.health() == Health::Pending).then_some("the check has not passed yet"))
     }
@@ -219,8 +221,8 @@ impl Monitor {
     }
 }
 
-const STABLE: Duration = Duration::from_secs(60);
+const STABLE_AFTER: Duration = Duration::from_secs(60);
 const RESTART_MARGIN: Duration = Duration::from_secs(3);
 /// A container that has run this long has started well, as for Docker.
-const RECOVERED: Duration = Duration::from_secs(10);
+const RECOVERED_AFTER: Duration = Duration::from_secs(10);
 const MAX_CRASHES: u32 = 3;

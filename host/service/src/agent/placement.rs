@@ -23,11 +23,11 @@ pub(super) struct Placement {
     standbys_due: Duration,
     /// Since when the preferred machine has been in line, and fit.
     preferred_since: Option<Duration>,
-    /// Until then it does not pass the lock on again to a machine that may disagree, and
-    /// pass it back.
-    keeps_until: Duration,
+    /// Until then, this machine does not yield again, since the other one may disagree and pass the
+    /// lock back.
+    no_yield_until: Duration,
     /// The last order whose target was seen to get the lock.
-    spent_order: Option<u64>,
+    completed_order: Option<u64>,
     /// During a turn, the token of this machine's turn before it.
     turn: Option<u64>,
     /// Whether this turn was ordered, which overrides failback.
@@ -45,8 +45,8 @@ impl Placement {
             first_view_at: Duration::ZERO,
             standbys_due: Duration::ZERO,
             preferred_since: None,
-            keeps_until: Duration::ZERO,
-            spent_order: None,
+            no_yield_until: Duration::ZERO,
+            completed_order: None,
             turn: None,
             is_pinned: false,
         };
@@ -77,12 +77,12 @@ impl Placement {
         if view.line.iter().any(|machine| *machine != self.machine) {
             self.standbys_due = Duration::ZERO;
         } else if self.is_paused() && self.turn.is_some() && view.reports.len() > 1 {
-            self.standbys_due = now + RETURN_LIMIT;
+            self.standbys_due = now + REQUEUE_TIMEOUT;
         }
-        let is_there = self.preferred(&view).is_some_and(|prefer| view.is_in_line(prefer));
-        self.preferred_since = is_there.then(|| self.preferred_since.unwrap_or(now));
+        let is_queued = self.preferred(&view).is_some_and(|prefer| view.is_in_line(prefer));
+        self.preferred_since = is_queued.then(|| self.preferred_since.unwrap_or(now));
         if let Some(order) = view.order.as_ref().filter(|it| view.holder() == Some(&it.to)) {
-            self.spent_order = Some(order.id);
+            self.completed_order = Some(order.id);
         }
         self.view = Some(view);
         self.is_pinned |= self.turn.is_some() && self.is_ordered_here();
@@ -94,7 +94,7 @@ impl Placement {
 
     pub(super) fn end_turn(&mut self) {
         self.turn = None;
-        // Its next place is behind all that the view shows.
+        // When it queues again, it is behind every machine in this view.
         if let Some(view) = &mut self.view {
             view.line.retain(|machine| *machine != self.machine);
         }
@@ -146,10 +146,10 @@ impl Placement {
         if preferred.is_some_and(agrees) {
             return true;
         }
-        let yields =
-            (preferred.is_some() || best > view.fitness(&self.machine)) && self.keeps_until <= now;
+        let yields = (preferred.is_some() || best > view.fitness(&self.machine))
+            && self.no_yield_until <= now;
         if yields {
-            self.keeps_until = now + YIELD_PAUSE;
+            self.no_yield_until = now + YIELD_COOLDOWN;
         }
         yields
     }
@@ -199,7 +199,7 @@ impl Placement {
 
     fn ordered_target(&self) -> Option<&str> {
         let order = self.view.as_ref()?.order.as_ref()?;
-        (self.spent_order != Some(order.id)).then_some(&order.to)
+        (self.completed_order != Some(order.id)).then_some(&order.to)
     }
 
     fn is_ordered_here(&self) -> bool {
@@ -208,5 +208,5 @@ impl Placement {
 }
 
 const HEAD_START: Duration = Duration::from_secs(1);
-const YIELD_PAUSE: Duration = Duration::from_secs(10);
-const RETURN_LIMIT: Duration = Duration::from_secs(5);
+const YIELD_COOLDOWN: Duration = Duration::from_secs(10);
+const REQUEUE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,14 +7,14 @@ use std::time::Duration;
 use super::Agent;
 use crate::cause::{NO_MAJORITY, RESET, WAS_RESET};
 
-/// The way from a stop that fails to a reset.
+/// The state of the escalation from a failing stop to a reset.
 #[derive(Debug, Default)]
 pub(super) struct Reset {
-    /// What the cluster as a whole has against a reset, and when that was found.
+    /// The cluster's objection to a reset, if any, and when that was checked.
     objection: Option<(Option<&'static str>, Duration)>,
-    /// The time that was announced.
+    /// The announced time of the reset.
     due: Option<Duration>,
-    /// Once that time has come, the report as it was before it named the reset.
+    /// Once the reset is due: the report's earlier values, in case it is cancelled.
     replaced: Option<Departure>,
 }
 
@@ -40,20 +40,20 @@ impl Agent {
         self.reset.replaced.is_some()
     }
 
-    /// Announces a reset, begins it, or calls it off.
+    /// Announces, begins or cancels a reset.
     pub(super) fn decide_reset(&mut self, now: Duration, date: Duration) {
         let is_fenced = self.definition.watchdog.is_some() && self.held.is_some();
         let Some(since) = self.stuck_since().filter(|_| is_fenced) else {
             self.reset.objection = None;
-            return self.call_reset_off(None);
+            return self.cancel_reset(None);
         };
         if let Some(why) = self.why_not_to_reset(now) {
-            return self.call_reset_off(Some(why));
+            return self.cancel_reset(Some(why));
         }
         if self.reset.objection.is_none() {
-            return self.call_reset_off(None);
+            return self.cancel_reset(None);
         }
-        let due = *self.reset.due.get_or_insert((since + STOP_PATIENCE).max(now + NOTICE));
+        let due = *self.reset.due.get_or_insert((since + STOP_RETRY_PERIOD).max(now + MIN_NOTICE));
         self.report.no_reset = None;
         self.report.reset_at.get_or_insert((date + due.saturating_sub(now)).as_secs());
         if due <= now && self.reset.replaced.is_none() {
@@ -65,7 +65,7 @@ impl Agent {
     }
 
     /// `last_reset` stays, because the device may fire before it is fed again.
-    pub(super) fn call_reset_off(&mut self, why: Option<&str>) {
+    pub(super) fn cancel_reset(&mut self, why: Option<&str>) {
         self.reset.due = None;
         self.report.reset_at = None;
         self.report.no_reset = why.map(str::to_owned);
@@ -89,14 +89,14 @@ impl Agent {
             Some("no other machine is ready")
         } else {
             let (objection, at) = self.reset.objection?;
-            objection.or((at + FRESH < now).then_some(NO_MAJORITY))
+            objection.or((at + OBJECTION_TTL < now).then_some(NO_MAJORITY))
         }
     }
 }
 
 /// How long a stop that fails is repeated before anything else is tried.
-const STOP_PATIENCE: Duration = Duration::from_secs(90);
+const STOP_RETRY_PERIOD: Duration = Duration::from_secs(90);
 /// The least time between the announcement and the reset.
-const NOTICE: Duration = Duration::from_secs(30);
-/// How long a finding about the cluster counts.
-const FRESH: Duration = Duration::from_secs(15);
+const MIN_NOTICE: Duration = Duration::from_secs(30);
+/// How long a check of the cluster stays valid.
+const OBJECTION_TTL: Duration = Duration::from_secs(15);

@@ -17,9 +17,9 @@ pub(super) struct Stop {
     starting_since: Option<Duration>,
     /// When it first failed.
     stuck_since: Option<Duration>,
-    /// When the last try failed, unless another is in progress.
+    /// When the last attempt failed, unless another is in progress.
     failed_at: Option<Duration>,
-    /// Whether the last try was an [`Action::Restore`] that has not failed.
+    /// Whether the last attempt was an [`Action::Restore`] that has not failed.
     is_restored: bool,
 }
 
@@ -58,21 +58,22 @@ impl Agent {
     }
 
     /// Whether it has yet to leave the units of a stuck service to the operator.
-    pub(super) fn is_in_the_way(&self, now: Duration) -> bool {
+    pub(super) fn still_controls_units(&self, now: Duration) -> bool {
         let Phase::Stopping(stop) = &self.phase else { return false };
-        let is_resting = stop.is_restored && stop.failed_at.is_some();
-        stop.stuck_since.is_some() && self.may_rest(now) && !is_resting
+        let is_suspended = stop.is_restored && stop.failed_at.is_some();
+        stop.stuck_since.is_some() && self.may_suspend_retries(now) && !is_suspended
     }
 
     /// During maintenance a stop is not repeated, unless the lock or the agent is about to end.
-    fn may_rest(&self, now: Duration) -> bool {
-        self.placement.is_paused() && !self.is_terminating && self.lapse(now).is_none()
+    fn may_suspend_retries(&self, now: Duration) -> bool {
+        self.placement.is_paused() && !self.is_terminating && self.lapse_reason(now).is_none()
     }
 
     pub(super) fn on_stopped(&mut self, stop: Stop, outcome: Result<(), String>, now: Duration) {
         // With a watchdog, giving the lock up in doubt would reset the machine unannounced.
-        let keeps_doubt =
-            self.is_in_doubt && self.definition.watchdog.is_some() && self.lapse(now).is_none();
+        let keeps_lock = self.is_in_doubt
+            && self.definition.watchdog.is_some()
+            && self.lapse_reason(now).is_none();
         match (outcome, stop.step) {
             // Even a start that has failed may have left something to stop.
             _ if stop.starting_since.is_some() => self.end_repeated_start(stop, now),
@@ -80,7 +81,7 @@ impl Agent {
             (Ok(()), _) if stop.is_restored => {
                 self.phase = Phase::Stopping(Stop { failed_at: Some(now), ..stop });
             }
-            (Ok(()), Step::Guard) if keeps_doubt => {
+            (Ok(()), Step::Guard) if keeps_lock => {
                 self.on_failed_stop(
                     stop,
                     "the end of its command cannot be confirmed: reboot this machine",
@@ -89,7 +90,7 @@ impl Agent {
             }
             (Ok(()), Step::Guard) => {
                 self.phase = Phase::Idle;
-                self.call_reset_off(None);
+                self.cancel_reset(None);
                 if self.has_run {
                     self.report.last_stop = self.report.token;
                 }
@@ -103,7 +104,7 @@ impl Agent {
 
     /// Repeats a stop that has failed, when that is due.
     pub(super) fn retry_stop(&mut self, stop: Stop, now: Duration) {
-        let has_lapsed = self.lapse(now).is_some();
+        let has_lapsed = self.lapse_reason(now).is_some();
         if let Some(since) = stop.starting_since {
             if has_lapsed
                 || since + self.definition.start_timeout.unwrap_or(REPEATED_START_LIMIT) <= now
@@ -117,7 +118,7 @@ impl Agent {
             true => MIN_PAUSE,
             false => (failed_at.saturating_sub(since) / 10).clamp(MIN_PAUSE, MAX_PAUSE),
         };
-        if self.may_rest(now) {
+        if self.may_suspend_retries(now) {
             if !stop.is_restored && failed_at + MIN_PAUSE <= now {
                 self.phase = Phase::Stopping(Stop { is_restored: true, failed_at: None, ..stop });
                 self.actions.push_back(Action::Restore);
@@ -146,7 +147,7 @@ impl Agent {
 
     fn continue_stop(&mut self, mut stop: Stop, stopped: usize, now: Duration) {
         if stop.restart_from == Some(stop.step) {
-            self.call_reset_off(None);
+            self.cancel_reset(None);
             match self.reason_to_leave(now) {
                 None if !self.is_in_doubt => return self.begin_start(stop.step, now),
                 why => self.report.left = why.as_deref().map(shorten),
@@ -173,7 +174,7 @@ impl Agent {
     }
 }
 
-/// The pause between the tries of a stop grows from the first to the second.
+/// The delay between attempts to stop grows from this to `MAX_PAUSE`.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// The pause before a failed start is repeated. It is shorter than the notice of a reset.
