@@ -22,21 +22,21 @@ pub(crate) struct ReadAhead<T> {
     /// The most recently read blocks, with their numbers.
     blocks: VecDeque<(u64, Vec<u8>)>,
     /// The numbers of the blocks being read.
-    asked: Vec<u64>,
+    in_flight: Vec<u64>,
     reader: Option<Reader>,
     mode: Mode,
 }
 
 struct Reader {
-    asks: Sender<u64>,
+    requests: Sender<u64>,
     read: Receiver<(u64, io::Result<Vec<u8>>)>,
 }
 
 impl<T: File> ReadAhead<T> {
     /// Wraps a file whose contents have these checksums.
     pub(crate) fn new((file, sums): (impl Into<Arc<T>>, Sums), mode: Mode) -> Self {
-        let (blocks, asked) = (VecDeque::new(), Vec::new());
-        Self { file: file.into(), sums: Arc::new(sums), blocks, asked, reader: None, mode }
+        let (blocks, in_flight) = (VecDeque::new(), Vec::new());
+        Self { file: file.into(), sums: Arc::new(sums), blocks, in_flight, reader: None, mode }
     }
 
     /// Returns the file, which may be slow to close.
@@ -69,30 +69,30 @@ impl<T: File> ReadAhead<T> {
         let last = end.saturating_sub(1) / BLOCK_BYTES;
         let began = Instant::now();
         while let Some(read) = self.reader.as_ref().and_then(|reader| reader.read.try_recv().ok()) {
-            self.keep(read)?;
+            self.cache(read)?;
         }
         loop {
-            let is_there = self.copy(offset, into);
+            let is_cached = self.copy(offset, into);
             // Prefetch the next block too.
-            (offset / BLOCK_BYTES..=last + 1).for_each(|number| self.ask(number));
-            if is_there {
+            (offset / BLOCK_BYTES..=last + 1).for_each(|number| self.request(number));
+            if is_cached {
                 return Ok(true);
             }
             let left = timeout.saturating_sub(began.elapsed());
             let fits = end - offset <= BLOCK_BYTES;
             let read = self.reader.as_ref().filter(|_| fits).map(|it| it.read.recv_timeout(left));
             match read {
-                Some(Ok(read)) => self.keep(read)?,
+                Some(Ok(read)) => self.cache(read)?,
                 Some(Err(RecvTimeoutError::Timeout)) => return Ok(false),
                 // Without a reader thread, which may have failed to spawn, block the node instead.
                 Some(Err(RecvTimeoutError::Disconnected)) | None => {
-                    return self.read_here(offset, into).map(|()| true);
+                    return self.read_blocking(offset, into).map(|()| true);
                 }
             }
         }
     }
 
-    fn read_here(&self, mut offset: u64, mut into: &mut [u8]) -> io::Result<()> {
+    fn read_blocking(&self, mut offset: u64, mut into: &mut [u8]) -> io::Result<()> {
         while !into.is_empty() {
             let block = read_block(&*self.file, &self.sums, offset / BLOCK_BYTES)?;
             let start = usize::try_from(offset % BLOCK_BYTES).unwrap_or_default();
@@ -101,30 +101,33 @@ impl<T: File> ReadAhead<T> {
         Ok(())
     }
 
-    fn keep(&mut self, (number, read): (u64, io::Result<Vec<u8>>)) -> io::Result<()> {
-        self.asked.retain(|asked| *asked != number);
-        if self.blocks.len() == BLOCKS_MAX {
+    fn cache(&mut self, (number, read): (u64, io::Result<Vec<u8>>)) -> io::Result<()> {
+        self.in_flight.retain(|in_flight| *in_flight != number);
+        if self.blocks.len() == MAX_CACHED_BLOCKS {
             self.blocks.pop_front();
         }
         self.blocks.push_back((number, read?));
         Ok(())
     }
 
-    fn ask(&mut self, number: u64) {
-        let is_there = self.asked.contains(&number) || self.block(number).is_some();
-        if is_there || number * BLOCK_BYTES >= self.sums.length() || self.asked.len() == ASKED_MAX {
+    fn request(&mut self, number: u64) {
+        let is_known = self.in_flight.contains(&number) || self.block(number).is_some();
+        if is_known
+            || number * BLOCK_BYTES >= self.sums.length()
+            || self.in_flight.len() == MAX_IN_FLIGHT
+        {
             return;
         }
         if self.reader.is_none() && self.mode == Mode::Threaded {
             self.reader = Reader::begin(&self.file, &self.sums);
         }
-        if self.reader.as_ref().is_some_and(|reader| reader.asks.send(number).is_ok()) {
-            self.asked.push(number);
+        if self.reader.as_ref().is_some_and(|reader| reader.requests.send(number).is_ok()) {
+            self.in_flight.push(number);
         }
     }
 
     fn block(&self, number: u64) -> Option<&[u8]> {
-        let found = self.blocks.iter().find(|(of, _)| *of == number);
+        let found = self.blocks.iter().find(|(cached, _)| *cached == number);
         found.map(|(_, bytes)| bytes.as_slice())
     }
 
@@ -150,17 +153,17 @@ impl<T: File> ReadAhead<T> {
 impl Reader {
     /// Spawns the reader thread, which exits when the request channel closes.
     fn begin<T: File>(file: &Arc<T>, sums: &Arc<Sums>) -> Option<Self> {
-        let (asks, numbers) = channel::<u64>();
-        let (found, read) = channel();
+        let (requests, numbers) = channel::<u64>();
+        let (results, read) = channel();
         let (file, sums) = (Arc::clone(file), Arc::clone(sums));
         let thread = thread::Builder::new().name("reading".to_owned()).spawn(move || {
             for number in numbers {
-                if found.send((number, read_block(&*file, &sums, number))).is_err() {
+                if results.send((number, read_block(&*file, &sums, number))).is_err() {
                     return;
                 }
             }
         });
-        thread.is_ok().then_some(Self { asks, read })
+        thread.is_ok().then_some(Self { requests, read })
     }
 }
 
@@ -170,7 +173,7 @@ pub(crate) fn read_block(file: &impl File, sums: &Sums, number: u64) -> io::Resu
     let mut bytes = vec![0; usize::try_from(length).unwrap_or_default()];
     let at = CONTENTS_AT + start;
     file.read_at(at, &mut bytes)?;
-    if sums.is_block(number, &bytes) {
+    if sums.matches_block(number, &bytes) {
         return Ok(bytes);
     }
     let what = format!("the {length} bytes at offset {at} are corrupt");
@@ -178,5 +181,5 @@ pub(crate) fn read_block(file: &impl File, sums: &Sums, number: u64) -> io::Resu
 }
 
 /// Several followers may be receiving different parts.
-const BLOCKS_MAX: usize = 8;
-const ASKED_MAX: usize = 4;
+const MAX_CACHED_BLOCKS: usize = 8;
+const MAX_IN_FLIGHT: usize = 4;

@@ -68,7 +68,7 @@ impl<F: Files> Ballots<F> {
     pub fn open(files: F, identity: Identity) -> Result<(Self, Option<Ballot>), DiskError> {
         let Some((file, copies)) = read(&files)? else {
             // A server that never acknowledged anything may have left files behind.
-            clear(&files, &find(&files, Load::Never)?.void)?;
+            clear(&files, &find(&files, Load::Never)?.obsolete)?;
             return Ok((Self { files, identity, written: None, is_settled: true }, None));
         };
         let slot = copies.newest;
@@ -80,7 +80,7 @@ impl<F: Files> Ballots<F> {
         let fail = |doing| move |error| DiskError::io(named.path(STATE), doing, error);
         // The previous process may have been killed before the file's name was durable.
         files.sync_names().map_err(fail("synced"))?;
-        for place in copies.rewritten() {
+        for place in copies.to_rewrite() {
             file.write_at(place, &padded(&slot.encode())).map_err(fail("written"))?;
             file.sync().map_err(fail("synced"))?;
         }
@@ -183,7 +183,7 @@ impl Copies {
     /// The slots to rewrite on startup, ordered so that no copy is overwritten before another is
     /// durable. They include intact copies, which after a failed sync may exist only in the page
     /// cache.
-    fn rewritten(&self) -> impl Iterator<Item = u64> {
+    fn to_rewrite(&self) -> impl Iterator<Item = u64> {
         let ((_, next), newest) = (self.neighbours(), self.newest.sequence);
         let intact = pair(newest).into_iter().filter(move |place| self.holds(*place, newest));
         self.broken().chain(intact).chain([confirmation(newest), confirmation(next)])
@@ -209,7 +209,7 @@ fn read<F: Files>(files: &F) -> Result<Option<(F::File, Copies)>, DiskError> {
     }
     let path = files.path(STATE);
     let file = files.open(STATE).map_err(|error| DiskError::io(path.clone(), "opened", error))?;
-    let (mut intact, mut refused) = (Vec::new(), None);
+    let (mut intact, mut read_error) = (Vec::new(), None);
     for place in places() {
         match read_bytes(&file, place).map(|bytes| bytes.map(|bytes| WitnessSlot::decode(&bytes))) {
             Ok(Some(Ok(slot))) => intact.push((place, slot)),
@@ -220,11 +220,11 @@ fn read<F: Files>(files: &F) -> Result<Option<(F::File, Copies)>, DiskError> {
             }
             Ok(Some(Err(Some(version)))) => return Err(unknown_format(path, version)),
             Ok(Some(Err(None)) | None) => {}
-            Err(error) => refused = Some(error),
+            Err(error) => read_error = Some(error),
         }
     }
     let newest = intact.iter().map(|(_, slot)| *slot).max_by_key(|slot| slot.sequence);
-    let (offset, what) = match (newest.map(|newest| Copies { newest, intact }), refused) {
+    let (offset, what) = match (newest.map(|newest| Copies { newest, intact }), read_error) {
         (Some(copies), _) if copies.is_proven() => return Ok(Some((file, copies))),
         (_, Some(error)) => return Err(DiskError::io(path, "read", error)),
         (Some(copies), None) => (pair(copies.neighbours().1)[0], UNPROVEN),

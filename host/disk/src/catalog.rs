@@ -19,7 +19,7 @@ impl SharedCatalog {
     }
 }
 
-/// The places and terms of the durable entries after `floor`.
+/// The locations and terms of the durable entries after `floor`.
 #[derive(Default)]
 pub(crate) struct Catalog {
     floor: EntryId,
@@ -127,8 +127,8 @@ impl Catalog {
 
     /// The entry at this index, or the floor if that is higher.
     pub(crate) fn id(&self, index: Index) -> EntryId {
-        let begun = self.terms.partition_point(|it| it.index <= index);
-        let term = begun.checked_sub(1).and_then(|place| self.terms.get(place));
+        let started = self.terms.partition_point(|it| it.index <= index);
+        let term = started.checked_sub(1).and_then(|position| self.terms.get(position));
         match term.filter(|_| index > self.floor.index) {
             Some(first) => EntryId { term: first.term, index },
             None => self.floor,
@@ -144,11 +144,11 @@ impl Catalog {
 
     /// The span with this entry, and those after it.
     pub(crate) fn spans_from(&self, index: Index) -> impl Iterator<Item = Span> {
-        let begun = self.spans.partition_point(|(first, _)| *first <= index);
+        let started = self.spans.partition_point(|(first, _)| *first <= index);
         let is_known = self.floor.index < index && index <= self.last;
-        let place = begun.checked_sub(1).filter(|_| is_known).unwrap_or(self.spans.len());
-        self.spans.iter().enumerate().skip(place).map(|(place, (first, records))| {
-            let last = self.spans.get(place + 1).map_or(self.last, |(next, _)| next.previous());
+        let position = started.checked_sub(1).filter(|_| is_known).unwrap_or(self.spans.len());
+        self.spans.iter().enumerate().skip(position).map(|(position, (first, records))| {
+            let last = self.spans.get(position + 1).map_or(self.last, |(next, _)| next.previous());
             Span { first: *first, last, records: *records, version: self.version }
         })
     }

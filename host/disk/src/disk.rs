@@ -22,7 +22,7 @@ use crate::medium::{Batch, Medium};
 use crate::names::{SNAPSHOT, STAGED};
 use crate::options::Options;
 use crate::recovered::{Kept, Load, Recovered};
-use crate::retention::Wishes;
+use crate::retention::Retention;
 use crate::snapshot::{self, Blocks, SnapshotMeta, SnapshotReader};
 use crate::spool::{FOREVER, Removal, StagingFile};
 use crate::staged::Staged;
@@ -212,9 +212,9 @@ impl<F: Files> Disk<F> {
         SaveOutcome::Kept(summary)
     }
 
-    fn replace_kept(&mut self, now: KeptSnapshot<F>) {
-        if let Some(KeptSnapshot::File(before)) = self.kept.replace(now) {
-            self.shared.close_file(before.into_file());
+    fn replace_kept(&mut self, new: KeptSnapshot<F>) {
+        if let Some(KeptSnapshot::File(old)) = self.kept.replace(new) {
+            self.shared.close_file(old.into_file());
         }
     }
 
@@ -468,7 +468,7 @@ impl<F: Files> Storage for Disk<F> {
         self.removal = None;
         self.stepper.iter().for_each(Stepper::flush);
         let saved = self.shared.after_all(|medium| {
-            medium.set_wishes(Wishes::default());
+            medium.set_retention(Retention::default());
             medium.found_summed(hard, snapshot, contents)
         })?;
         if let Some((_, sums)) = &saved {

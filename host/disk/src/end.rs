@@ -3,7 +3,7 @@
 //!
 //! A mark shares a block with its record, so a bad block at the end of the log destroys both, and
 //! the rest looks like a torn write. This file is the evidence that survives. It is a lower bound,
-//! so it stays true when more is written, even by an earlier version that does not know it.
+//! so it stays true when more is written, even by a program that ignores this file.
 
 use std::io::{self, ErrorKind};
 

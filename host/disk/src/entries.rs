@@ -26,7 +26,7 @@ pub(crate) struct EntryReader<F> {
     mode: Mode,
     loaded: VecDeque<Loaded>,
     /// The spans being read.
-    asked: Vec<Span>,
+    in_flight: Vec<Span>,
     thread: Option<(Sender<Span>, Receiver<Outcome>)>,
     /// A failed read that has not been reported yet.
     pub(crate) damage: Option<DiskError>,
@@ -49,13 +49,13 @@ struct Loaded {
 
 impl<F: Files> EntryReader<F> {
     pub(crate) fn new(files: F, catalog: SharedCatalog, mode: Mode) -> Self {
-        let (loaded, asked) = (VecDeque::new(), Vec::new());
+        let (loaded, in_flight) = (VecDeque::new(), Vec::new());
         Self {
             files,
             catalog,
             mode,
             loaded,
-            asked,
+            in_flight,
             thread: None,
             damage: None,
             has_found_damage: false,
@@ -76,7 +76,7 @@ impl<F: Files> EntryReader<F> {
         timeout: Duration,
     ) -> StoredEntries<'_> {
         while let Some(outcome) = self.thread.as_ref().and_then(|(_, read)| read.try_recv().ok()) {
-            self.keep(outcome);
+            self.cache(outcome);
         }
         let catalog = self.catalog.clone();
         let (prev, spans) = {
@@ -90,9 +90,9 @@ impl<F: Files> EntryReader<F> {
         };
         let [Some(needed), ahead @ ..] = spans else { return StoredEntries::Gone };
         let first = prev.index.next();
-        let is_new = self.ask(needed, first);
+        let is_new = self.request(needed, first);
         if self.mode == Mode::Threaded {
-            ahead.into_iter().flatten().for_each(|span| _ = self.ask(span, span.first));
+            ahead.into_iter().flatten().for_each(|span| _ = self.request(span, span.first));
         }
         if is_new {
             self.wait_for(needed, timeout);
@@ -134,39 +134,39 @@ impl<F: Files> EntryReader<F> {
         self.loaded.retain(|it| it.span.last > upto);
     }
 
-    /// Starts reading a span, unless the entry at `index` is at hand or on its way.
-    fn ask(&mut self, span: Span, index: Index) -> bool {
-        let is_asked = |it: &Span| it.version == span.version && it.first == span.first;
+    /// Starts reading a span, unless the entry at `index` is cached or being read.
+    fn request(&mut self, span: Span, index: Index) -> bool {
+        let is_same_span = |it: &Span| it.version == span.version && it.first == span.first;
         if self.loaded.iter().any(|it| it.has(index))
-            || self.asked.iter().any(is_asked)
-            || self.asked.len() == 2 * SPANS_AHEAD
+            || self.in_flight.iter().any(is_same_span)
+            || self.in_flight.len() == 2 * SPANS_AHEAD
         {
             return false;
         }
         if self.thread.is_none() && self.mode == Mode::Threaded {
             self.thread = spawn(self.files.clone());
         }
-        if self.thread.as_ref().is_some_and(|(asks, _)| asks.send(span).is_ok()) {
-            self.asked.push(span);
+        if self.thread.as_ref().is_some_and(|(requests, _)| requests.send(span).is_ok()) {
+            self.in_flight.push(span);
         } else {
             // Without a thread, block the node instead.
-            self.keep((span, load(&self.files, span)));
+            self.cache((span, load(&self.files, span)));
         }
         true
     }
 
     fn wait_for(&mut self, span: Span, timeout: Duration) {
         let began = Instant::now();
-        while self.asked.contains(&span)
+        while self.in_flight.contains(&span)
             && let Some((_, read)) = &self.thread
             && let Ok(outcome) = read.recv_timeout(timeout.saturating_sub(began.elapsed()))
         {
-            self.keep(outcome);
+            self.cache(outcome);
         }
     }
 
-    fn keep(&mut self, (span, read): Outcome) {
-        self.asked.retain(|asked| *asked != span);
+    fn cache(&mut self, (span, read): Outcome) {
+        self.in_flight.retain(|in_flight| *in_flight != span);
         let mut catalog = self.catalog.lock();
         // Its segment may have been deleted meanwhile.
         if span.version != catalog.version() || span.last <= catalog.floor().index {
@@ -174,13 +174,13 @@ impl<F: Files> EntryReader<F> {
         }
         match read {
             Ok(loaded) => {
-                if self.loaded.len() == SPANS_KEPT {
+                if self.loaded.len() == MAX_CACHED_SPANS {
                     self.loaded.pop_front();
                 }
                 self.loaded.push_back(loaded);
             }
-            // The node asks again.
-            Err(error) if is_shortage(&error) => {}
+            // The node retries.
+            Err(error) if is_resource_exhaustion(&error) => {}
             Err(error) => {
                 catalog.forget_upto(span.last);
                 let path = self.files.path(&segment_name(span.records.segment));
@@ -194,8 +194,8 @@ impl<F: Files> EntryReader<F> {
 impl<F> Drop for EntryReader<F> {
     /// Waits for the thread, whose files keep the directory locked.
     fn drop(&mut self) {
-        if let Some((asks, read)) = self.thread.take() {
-            drop(asks);
+        if let Some((requests, read)) = self.thread.take() {
+            drop(requests);
             read.into_iter().for_each(drop);
         }
     }
@@ -206,38 +206,38 @@ impl Loaded {
         (self.span.first..=self.span.last).contains(&index)
     }
 
-    fn place(&self, index: Index) -> usize {
+    fn position(&self, index: Index) -> usize {
         usize::try_from(index.since(self.span.first)).unwrap_or(usize::MAX)
     }
 
     /// The entries from `first` on that fit in `limit` bytes, but at least one, and the last index.
     fn run(&self, first: Index, upto: Index, limit: usize) -> (&[u8], Index) {
         let offsets =
-            &self.offsets[self.place(first)..=self.place(upto.min(self.span.last).next())];
+            &self.offsets[self.position(first)..=self.position(upto.min(self.span.last).next())];
         let count = offsets.partition_point(|end| end - offsets[0] <= limit).max(2) - 1;
         (&self.run[offsets[0]..offsets[count]], first.previous().plus(count as u64))
     }
 }
 
 /// Whether the process or the system has run out of memory or file descriptors.
-fn is_shortage(error: &io::Error) -> bool {
+fn is_resource_exhaustion(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::OutOfMemory || system::lacks_handles(error)
 }
 
 /// Spawns the reader thread, which exits when the request channel closes.
 fn spawn<F: Files>(files: F) -> Option<(Sender<Span>, Receiver<Outcome>)> {
-    let (asks, spans) = channel::<Span>();
-    let (found, read) = channel();
+    let (requests, spans) = channel::<Span>();
+    let (results, read) = channel();
     let thread = thread::Builder::new().name("reading".to_owned()).spawn(move || {
         for span in spans {
-            if found.send((span, load(&files, span))).is_err() {
+            if results.send((span, load(&files, span))).is_err() {
                 break;
             }
         }
-        // Before the channel closes.
+        // Release the directory before the channel closes, which is what `drop` waits for.
         drop(files);
     });
-    thread.is_ok().then_some((asks, read))
+    thread.is_ok().then_some((requests, read))
 }
 
 /// Reads a span's records, and replays those of their entries that belong to it.
@@ -248,7 +248,7 @@ fn load(files: &impl Files, span: Span) -> io::Result<Loaded> {
     let mut loaded = Loaded { span, run: Vec::with_capacity(bytes.len()), offsets: vec![0] };
     for (from, run) in sections(&bytes, records.salt, records.sequence) {
         // A record may begin with a run that a later one of its runs replaces.
-        let kept = loaded.place(from);
+        let kept = loaded.position(from);
         let Some(&length) = loaded.offsets.get(kept) else { continue };
         loaded.offsets.truncate(kept + 1);
         loaded.run.truncate(length);
@@ -257,7 +257,7 @@ fn load(files: &impl Files, span: Span) -> io::Result<Loaded> {
             loaded.offsets.push(loaded.run.len());
         }
     }
-    if loaded.offsets.len() > loaded.place(last.next()) {
+    if loaded.offsets.len() > loaded.position(last.next()) {
         return Ok(loaded);
     }
     let what = format!("a record after offset {} is corrupt", records.start);
@@ -267,4 +267,4 @@ fn load(files: &impl Files, span: Span) -> io::Result<Loaded> {
 /// The span in use and those that are read ahead. Together they exceed what a follower has in flight.
 const SPANS_AHEAD: usize = 6;
 /// Several followers may be receiving different parts, and each may go back after a loss.
-const SPANS_KEPT: usize = 32;
+const MAX_CACHED_SPANS: usize = 32;

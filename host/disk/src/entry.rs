@@ -32,11 +32,11 @@ pub fn walk(run: &[u8], first: Index) -> impl Iterator<Item = Option<Stored<'_>>
         if rest.is_empty() {
             return None;
         }
-        let Some((stored, behind)) = read(rest, index) else {
+        let Some((stored, remaining)) = read(rest, index) else {
             rest = &[];
             return Some(None);
         };
-        rest = behind;
+        rest = remaining;
         index = index.next();
         Some(Some(stored))
     })

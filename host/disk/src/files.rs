@@ -134,7 +134,7 @@ impl Directory {
         create_private(path).map_err(|error| DiskError::unusable(named(), "made", error))?;
         let full =
             path.canonicalize().map_err(|error| DiskError::unusable(named(), "found", error))?;
-        let synced = sync_above(&full, system::sync_directory);
+        let synced = sync_ancestors(&full, system::sync_directory);
         synced.map_err(|error| DiskError::unusable(named(), "synced", error))?;
         Self::lock(full)
     }
@@ -157,7 +157,7 @@ impl Directory {
             move |error| DiskError::unusable(named, doing, error)
         };
         let names = system::open_directory(&path).map_err(fail("opened"))?;
-        if let Some(other) = foreign(&list(&path).map_err(fail("listed"))?) {
+        if let Some(other) = find_foreign(&list(&path).map_err(fail("listed"))?) {
             let what = "no node has used this directory, and it is not empty".to_owned();
             return Err(DiskError::Foreign { file: path.join(other).display().to_string(), what });
         }
@@ -189,8 +189,8 @@ impl Files for Directory {
     }
 
     fn create(&self, name: &str) -> io::Result<fs::File> {
-        let mut how = system::private_file();
-        how.create(true).truncate(true).read(true).write(true).open(self.path.join(name))
+        let mut options = system::private_file();
+        options.create(true).truncate(true).read(true).write(true).open(self.path.join(name))
     }
 
     fn open(&self, name: &str) -> io::Result<fs::File> {
@@ -212,7 +212,7 @@ impl Files for Directory {
     }
 
     fn path(&self, name: &str) -> String {
-        shown(&self.path, name)
+        display_path(&self.path, name)
     }
 
     fn free(&self) -> Option<u64> {
@@ -310,7 +310,7 @@ impl Files for ReadOnly {
     }
 
     fn path(&self, name: &str) -> String {
-        shown(&self.path, name)
+        display_path(&self.path, name)
     }
 }
 
@@ -325,7 +325,7 @@ pub(crate) fn remove<F: Files>(files: &F, name: &str) -> Result<(), DiskError> {
 }
 
 /// The path of a file for messages, or the directory's path if `name` is empty.
-fn shown(directory: &Path, name: &str) -> String {
+fn display_path(directory: &Path, name: &str) -> String {
     let path = if name.is_empty() { directory.to_owned() } else { directory.join(name) };
     path.display().to_string()
 }
@@ -338,7 +338,7 @@ fn create_private(path: &Path) -> io::Result<()> {
 
 /// Syncs all ancestors of a directory. Any of them may be new, and its name must be as durable as
 /// its contents.
-fn sync_above(path: &Path, mut sync: impl FnMut(&Path) -> io::Result<()>) -> io::Result<()> {
+fn sync_ancestors(path: &Path, mut sync: impl FnMut(&Path) -> io::Result<()>) -> io::Result<()> {
     path.ancestors().skip(1).try_for_each(|parent| match sync(parent) {
         // This process cannot have created a directory that it may not read, or that does not
         // support syncs.
@@ -349,7 +349,7 @@ fn sync_above(path: &Path, mut sync: impl FnMut(&Path) -> io::Result<()>) -> io:
 
 /// Finds someone else's file in a directory that no node has used. Such a file might have a name
 /// that a node deletes.
-pub(crate) fn foreign(names: &[String]) -> Option<&String> {
+pub(crate) fn find_foreign(names: &[String]) -> Option<&String> {
     let is_ours = |name: &String| {
         [LOCK, STATE, SNAPSHOT, DATABASE].contains(&name.as_str()) || segment_number(name).is_some()
     };

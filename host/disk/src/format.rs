@@ -165,11 +165,11 @@ impl Slot {
         let voted = vote.unwrap_or_default();
         let mut bytes = Vec::with_capacity(SLOT_BYTES);
         bytes.extend(SLOT_MAGIC);
-        words(&mut bytes, &[version, 0, self.sequence, self.identity.cluster.0]);
-        words(&mut bytes, &[u64::from(self.identity.id.0), incarnation.0, epoch.0, term.0]);
+        put_words(&mut bytes, &[version, 0, self.sequence, self.identity.cluster.0]);
+        put_words(&mut bytes, &[u64::from(self.identity.id.0), incarnation.0, epoch.0, term.0]);
         let vote = [u64::from(vote.is_some()), u64::from(voted.id.0), voted.incarnation.0];
-        words(&mut bytes, &vote);
-        words(&mut bytes, &[commit.0, self.segment]);
+        put_words(&mut bytes, &vote);
+        put_words(&mut bytes, &[commit.0, self.segment]);
         seal(&mut bytes);
         bytes
     }
@@ -182,7 +182,7 @@ impl Slot {
     fn decode_as(version: u64, bytes: &[u8]) -> Result<Self, Option<u64>> {
         let bytes = bytes.get(..SLOT_BYTES).ok_or(None)?;
         let mut rest = checked_as(version, bytes, SLOT_MAGIC)?;
-        let mut word = || take(&mut rest).ok_or(None);
+        let mut word = || take_word(&mut rest).ok_or(None);
         let (sequence, cluster) = (word()?, ClusterId(word()?));
         let id = node_id(word()?).ok_or(None)?;
         let (incarnation, epoch) = (Incarnation(word()?), Epoch(word()?));
@@ -201,9 +201,9 @@ impl SegmentHead {
         let mut bytes = Vec::with_capacity(SEGMENT_HEAD_BYTES);
         bytes.extend(SEGMENT_MAGIC);
         let version = if self.is_long { LONG_SEGMENT_VERSION } else { u64::from(VERSION) };
-        words(&mut bytes, &[version, 0, self.number, self.size, self.first]);
-        words(&mut bytes, &[self.incarnation.0, self.salt]);
-        words(&mut bytes, &[self.previous.term.0, self.previous.index.0]);
+        put_words(&mut bytes, &[version, 0, self.number, self.size, self.first]);
+        put_words(&mut bytes, &[self.incarnation.0, self.salt]);
+        put_words(&mut bytes, &[self.previous.term.0, self.previous.index.0]);
         seal(&mut bytes);
         bytes
     }
@@ -214,7 +214,7 @@ impl SegmentHead {
         let long = checked_as(LONG_SEGMENT_VERSION, bytes, SEGMENT_MAGIC);
         let is_long = long.is_ok();
         let mut rest = long.or_else(|_| checked(bytes, SEGMENT_MAGIC))?;
-        let mut word = || take(&mut rest).ok_or(None);
+        let mut word = || take_word(&mut rest).ok_or(None);
         let (number, size, first) = (word()?, word()?, word()?);
         let (incarnation, salt) = (Incarnation(word()?), word()?);
         let previous = EntryId { term: Term(word()?), index: Index(word()?) };
@@ -226,7 +226,7 @@ impl LogEnd {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(LOG_END_BYTES);
         bytes.extend(LOG_END_MAGIC);
-        words(
+        put_words(
             &mut bytes,
             &[u64::from(VERSION), 0, self.incarnation.0, self.segment, self.sequence],
         );
@@ -237,7 +237,7 @@ impl LogEnd {
     /// Fails with `Some(version)` for another version, and with `None` for damage.
     pub(crate) fn decode(bytes: &[u8; LOG_END_BYTES]) -> Result<Self, Option<u64>> {
         let mut rest = checked(bytes, LOG_END_MAGIC)?;
-        let mut word = || take(&mut rest).ok_or(None);
+        let mut word = || take_word(&mut rest).ok_or(None);
         Ok(Self { incarnation: Incarnation(word()?), segment: word()?, sequence: word()? })
     }
 }
@@ -307,21 +307,21 @@ impl SnapshotHead {
     pub(crate) fn encode(&self) -> Option<Vec<u8>> {
         let mut bytes = Vec::with_capacity(SNAPSHOT_HEAD_BYTES);
         bytes.extend(SNAPSHOT_MAGIC);
-        words(&mut bytes, &[u64::from(VERSION), 0, self.identity.cluster.0]);
-        words(&mut bytes, &[u64::from(self.identity.id.0), self.incarnation.0]);
-        words(&mut bytes, &[self.applied.term.0, self.applied.index.0]);
-        words(&mut bytes, &[self.base.term.0, self.base.index.0, self.configuration.0]);
-        words(&mut bytes, &[self.length, u64::from(self.checksum), self.segment]);
+        put_words(&mut bytes, &[u64::from(VERSION), 0, self.identity.cluster.0]);
+        put_words(&mut bytes, &[u64::from(self.identity.id.0), self.incarnation.0]);
+        put_words(&mut bytes, &[self.applied.term.0, self.applied.index.0]);
+        put_words(&mut bytes, &[self.base.term.0, self.base.index.0, self.configuration.0]);
+        put_words(&mut bytes, &[self.length, u64::from(self.checksum), self.segment]);
         let members = u64::try_from(self.members.len()).ok()?;
         let (origin, founding) = match self.origin {
             Origin::Own => (0, None),
             Origin::Leader => (1, None),
             Origin::Founding(founding) => (2, Some(founding)),
         };
-        words(&mut bytes, &[origin, members]);
+        put_words(&mut bytes, &[origin, members]);
         bytes.extend(&self.members);
         if let Some(Founding { former, epoch, term }) = founding {
-            words(&mut bytes, &[former.0, epoch.0, term.0]);
+            put_words(&mut bytes, &[former.0, epoch.0, term.0]);
         }
         if bytes.len() > SNAPSHOT_HEAD_BYTES {
             return None;
@@ -334,7 +334,7 @@ impl SnapshotHead {
     /// Fails with `Some(version)` for another version, and with `None` for damage.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Option<u64>> {
         let mut rest = checked(bytes.get(..SNAPSHOT_HEAD_BYTES).ok_or(None)?, SNAPSHOT_MAGIC)?;
-        let mut word = || take(&mut rest).ok_or(None);
+        let mut word = || take_word(&mut rest).ok_or(None);
         let cluster = ClusterId(word()?);
         let identity = Identity { cluster, id: node_id(word()?).ok_or(None)? };
         let incarnation = Incarnation(word()?);
@@ -346,7 +346,7 @@ impl SnapshotHead {
         let members = usize::try_from(word()?).map_err(|_| None)?;
         let (members, mut rest) = rest.split_at_checked(members).ok_or(None)?;
         let members = members.to_vec();
-        let mut word = || take(&mut rest).ok_or(None);
+        let mut word = || take_word(&mut rest).ok_or(None);
         let origin = match origin {
             0 => Origin::Own,
             1 => Origin::Leader,
@@ -379,22 +379,22 @@ pub(crate) fn salted(salt: u64, parts: &[&[u8]]) -> u32 {
     hasher.finalize()
 }
 
-fn words(bytes: &mut Vec<u8>, words: &[u64]) {
-    words.iter().for_each(|word| bytes.extend(word.to_le_bytes()));
+fn put_words(bytes: &mut Vec<u8>, put_words: &[u64]) {
+    put_words.iter().for_each(|word| bytes.extend(word.to_le_bytes()));
 }
 
 /// Stores the checksum of all other bytes after the magic and the version.
 fn seal(bytes: &mut [u8]) {
-    let sum = u64::from(sum_of(bytes)).to_le_bytes();
-    if let Some(place) = bytes.get_mut(SUM_AT..SUM_AT + 8) {
-        place.copy_from_slice(&sum);
+    let sum = u64::from(checksum_of(bytes)).to_le_bytes();
+    if let Some(field) = bytes.get_mut(CHECKSUM_OFFSET..CHECKSUM_OFFSET + 8) {
+        field.copy_from_slice(&sum);
     }
 }
 
-fn sum_of(bytes: &[u8]) -> u32 {
+fn checksum_of(bytes: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
-    hasher.update(bytes.get(..SUM_AT).unwrap_or_default());
-    hasher.update(bytes.get(SUM_AT + 8..).unwrap_or_default());
+    hasher.update(bytes.get(..CHECKSUM_OFFSET).unwrap_or_default());
+    hasher.update(bytes.get(CHECKSUM_OFFSET + 8..).unwrap_or_default());
     hasher.finalize()
 }
 
@@ -405,16 +405,16 @@ fn checked(bytes: &[u8], magic: [u8; 8]) -> Result<&[u8], Option<u64>> {
 
 fn checked_as(expected: u64, bytes: &[u8], magic: [u8; 8]) -> Result<&[u8], Option<u64>> {
     let mut rest = bytes.strip_prefix(&magic).ok_or(None)?;
-    let (version, sum) = (take(&mut rest).ok_or(None)?, take(&mut rest).ok_or(None)?);
-    if sum != u64::from(sum_of(bytes)) {
+    let (version, sum) = (take_word(&mut rest).ok_or(None)?, take_word(&mut rest).ok_or(None)?);
+    if sum != u64::from(checksum_of(bytes)) {
         return Err(None);
     }
     if version == expected { Ok(rest) } else { Err(Some(version)) }
 }
 
-fn take(rest: &mut &[u8]) -> Option<u64> {
-    let (word, behind) = rest.split_first_chunk()?;
-    *rest = behind;
+fn take_word(rest: &mut &[u8]) -> Option<u64> {
+    let (word, remaining) = rest.split_first_chunk()?;
+    *rest = remaining;
     Some(u64::from_le_bytes(*word))
 }
 
@@ -429,7 +429,7 @@ const SNAPSHOT_MAGIC: [u8; 8] = *b"corsnap\0";
 const RECORD_MAGIC: [u8; 4] = *b"run\0";
 const MARK_MAGIC: [u8; 4] = *b"ack\0";
 /// The checksum's offset, after the magic and the version.
-const SUM_AT: usize = 16;
+const CHECKSUM_OFFSET: usize = 16;
 
 pub(crate) const SLOT_BYTES: usize = 14 * 8;
 pub(crate) const SEGMENT_HEAD_BYTES: usize = 10 * 8;

@@ -107,15 +107,15 @@ impl Growth {
             // The owner of the state decides when a checkpoint is due.
             return self.is_damaged;
         }
-        let times = if self.is_busy { 2 } else { 1 };
-        self.logged >= self.snapshot / 3 * 2 * times
-            || self.entries >= REPLAYED_ENTRIES && !self.is_busy
+        let factor = if self.is_busy { 2 } else { 1 };
+        self.logged >= self.snapshot / 3 * 2 * factor
+            || self.entries >= MAX_REPLAY_ENTRIES && !self.is_busy
             || self.is_damaged
     }
 }
 
 /// Replaying this many takes some seconds.
-const REPLAYED_ENTRIES: u64 = 2_000_000;
+const MAX_REPLAY_ENTRIES: u64 = 2_000_000;
 
 #[cfg(test)]
 mod tests {
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_due_by_bytes_or_by_entries_and_during_a_transfer_by_twice_the_bytes() {
-        for (bytes, entries) in [(600 << 20, 1), (1, REPLAYED_ENTRIES)] {
+        for (bytes, entries) in [(600 << 20, 1), (1, MAX_REPLAY_ENTRIES)] {
             let mut growth = allowed(900 << 20);
             growth.on_logged(bytes - 1, entries - 1);
             assert!(!growth.is_snapshot_due());

@@ -6,7 +6,7 @@ use coracle::{HardState, Index};
 
 use crate::ballot::Ballot;
 use crate::error::DiskError;
-use crate::files::{Files, ReadOnly, foreign};
+use crate::files::{Files, ReadOnly, find_foreign};
 use crate::format::Identity;
 use crate::names::{SNAPSHOT, STATE, STATE_NEW};
 use crate::recovered::{Load, find};
@@ -39,7 +39,7 @@ impl Label {
         let files = ReadOnly::unlocked(path);
         let names = files.list().map_err(|error| DiskError::unusable(named(), "listed", error))?;
         let has = |name: &str| names.iter().any(|other| other == name);
-        if let Some(other) = foreign(&names) {
+        if let Some(other) = find_foreign(&names) {
             let what = "no node has used this directory, and it is not empty".to_owned();
             return Err(DiskError::Foreign { file: files.path(other), what });
         }

@@ -267,20 +267,20 @@ impl<F: Files> Reserve<F> {
     /// It leaves space for the next snapshot. Without a snapshot the in-memory log fills, and no
     /// more commands are accepted.
     pub(crate) fn prepare(&mut self) -> Result<(), DiskError> {
-        let had = self.spare.as_ref().map_or(0, |(_, size)| *size);
-        let mut more = self.options.segment_bytes.saturating_sub(had);
+        let allocated = self.spare.as_ref().map_or(0, |(_, size)| *size);
+        let mut more = self.options.segment_bytes.saturating_sub(allocated);
         if let Some(free) = self.files.free() {
             // Two segments must fit, so that the older one can be deleted.
-            let most = free.saturating_sub(self.next_snapshot_bytes()?) / 2;
-            while more > most && more >= self.options.smallest() {
+            let limit = free.saturating_sub(self.next_snapshot_bytes()?) / 2;
+            while more > limit && more >= self.options.min_segment_bytes() {
                 more = (more / 2).next_multiple_of(ALIGN as u64);
             }
-            if had == 0 {
-                more = more.max(self.options.smallest().next_multiple_of(ALIGN as u64));
+            if allocated == 0 {
+                more = more.max(self.options.min_segment_bytes().next_multiple_of(ALIGN as u64));
             }
         }
-        while more >= self.options.smallest() {
-            match self.take(more) {
+        while more >= self.options.min_segment_bytes() {
+            match self.extend(more) {
                 Ok(()) => return Ok(()),
                 Err(error) if error.is_full() => {
                     self.roll_back()?;
@@ -293,7 +293,7 @@ impl<F: Files> Reserve<F> {
     }
 
     /// Whether the file system has space for the next snapshot and several segments, as far as it tells.
-    pub(crate) fn has_plenty(&self) -> Result<bool, DiskError> {
+    pub(crate) fn has_ample_space(&self) -> Result<bool, DiskError> {
         let wanted = self.next_snapshot_bytes()? + 4 * self.options.segment_bytes;
         Ok(self.files.free().is_none_or(|free| free >= wanted))
     }
@@ -316,7 +316,7 @@ impl<F: Files> Reserve<F> {
     }
 
     /// Extends the allocation by `more` bytes.
-    fn take(&mut self, more: u64) -> Result<(), DiskError> {
+    fn extend(&mut self, more: u64) -> Result<(), DiskError> {
         let path = self.files.path(SPARE);
         let fail = |doing| {
             let path = path.clone();
@@ -380,8 +380,8 @@ impl Record {
     fn room(&self, left: u64) -> usize {
         let left = usize::try_from(left).unwrap_or(usize::MAX);
         let used = self.0.len() + SECTION_BYTES;
-        let most = left.saturating_sub(MARK_BYTES) / ALIGN * ALIGN;
-        most.min(RECORD_BYTES_MAX).saturating_sub(used)
+        let limit = left.saturating_sub(MARK_BYTES) / ALIGN * ALIGN;
+        limit.min(RECORD_BYTES_MAX).saturating_sub(used)
     }
 
     fn push(&mut self, first: Index, run: &[u8]) {
@@ -405,16 +405,16 @@ impl Record {
 }
 
 fn zero(file: &impl File, from: u64, length: u64) -> std::io::Result<()> {
-    let zeros = vec![0; ZEROS];
+    let zeros = vec![0; ZERO_CHUNK_BYTES];
     let mut done = 0;
     while done < length {
-        let left = usize::try_from(length - done).unwrap_or(ZEROS).min(ZEROS);
+        let left = usize::try_from(length - done).unwrap_or(ZERO_CHUNK_BYTES).min(ZERO_CHUNK_BYTES);
         file.write_at(from + done, zeros.get(..left).unwrap_or_default())?;
         done += left as u64;
     }
     Ok(())
 }
 
-const ZEROS: usize = 1 << 16;
+const ZERO_CHUNK_BYTES: usize = 1 << 16;
 /// Larger batches are split into several records, each with its own sync.
 const RECORD_BYTES_MAX: usize = 1 << 20;

@@ -12,7 +12,7 @@ use crate::names::{SNAPSHOT, SNAPSHOT_NEW, SPARE, STAGED, STATE, STATE_NEW, segm
 use crate::options::Options;
 use crate::plan::{Outcome, Plan};
 use crate::recovered::{Found, Load, Measured, Recovered, find};
-use crate::retention::{Covered, Wishes};
+use crate::retention::{Covered, Retention};
 use crate::slots::Slots;
 use crate::snapshot::CONTENTS_AT;
 
@@ -35,13 +35,13 @@ pub struct Medium<F: Files> {
     /// None until the first hard state.
     written: Option<Written<F>>,
     /// Whether the last attempt to allocate the next segment found too little space.
-    has_missed: bool,
+    allocation_fell_short: bool,
     /// Whether the log that was opened has a long segment.
     was_long: bool,
     /// Segments that are still to be deleted. It is harmless if a crash keeps them or brings them back.
     obsolete: Vec<u64>,
     covered: Covered,
-    wishes: Wishes,
+    retention: Retention,
     catalog: SharedCatalog,
 }
 
@@ -85,14 +85,14 @@ impl<F: Files> Medium<F> {
             reserve,
             end,
             written: None,
-            has_missed: false,
+            allocation_fell_short: false,
             was_long,
             obsolete: Vec::new(),
             covered: Covered::default(),
-            wishes: Wishes::default(),
+            retention: Retention::default(),
             catalog: SharedCatalog::default(),
         };
-        clear(&medium.files, &found.void)?;
+        clear(&medium.files, &found.obsolete)?;
         let Found { recovered, measured, slot, is_far_trusted, tail, next, catalog, .. } = found;
         *medium.catalog.lock() = catalog;
         match slot {
@@ -230,8 +230,8 @@ impl<F: Files> Medium<F> {
 
     /// Like `finish_save`, but leaves the covered segments to [`sweep`](Self::sweep).
     pub(crate) fn switch_snapshot(&mut self, plan: &Plan<F>) -> Result<(), DiskError> {
-        let is_there = |written: &Written<F>| written.log.has(plan.segment());
-        if !self.written.as_ref().is_some_and(is_there) {
+        let has_segment = |written: &Written<F>| written.log.has(plan.segment());
+        if !self.written.as_ref().is_some_and(has_segment) {
             return Err(plan.fail("renamed", std::io::ErrorKind::InvalidInput.into()));
         }
         self.replace(SNAPSHOT_NEW)?;
@@ -248,7 +248,7 @@ impl<F: Files> Medium<F> {
             return false;
         };
         let segment_bytes = self.reserve.options.segment_bytes;
-        let spare = match (self.wishes.space, self.files.free()) {
+        let spare = match (self.retention.space, self.files.free()) {
             (None, _) => i128::MIN,
             (Some(_), None) => 0,
             // One batch may begin two segments, and those must still be long.
@@ -258,7 +258,7 @@ impl<F: Files> Medium<F> {
             }
         };
         let released =
-            self.covered.release(self.wishes, (written.log.number(), segment_bytes), spare);
+            self.covered.release(self.retention, (written.log.number(), segment_bytes), spare);
         let Some(last) = released.last() else { return false };
         self.catalog.lock().forget_before(last + 1);
         self.obsolete.extend(released);
@@ -441,7 +441,7 @@ impl<F: Files> Medium<F> {
     /// After any [`DiskError`], the medium must not be used again.
     pub fn prepare(&mut self) -> Result<(), DiskError> {
         self.reserve.prepare()?;
-        self.has_missed = !self.is_prepared();
+        self.allocation_fell_short = !self.is_prepared();
         Ok(())
     }
 
@@ -456,13 +456,14 @@ impl<F: Files> Medium<F> {
         if !self.is_prepared() && self.release_covered() {
             self.sweep(usize::MAX)?;
         }
-        let is_due = !self.is_prepared() || self.is_running_low() && self.reserve.has_plenty()?;
+        let is_due =
+            !self.is_prepared() || self.is_running_low() && self.reserve.has_ample_space()?;
         if is_due { self.prepare() } else { Ok(()) }
     }
 
     /// Whether the file system has refused the space that is needed now.
     pub(crate) fn is_out_of_space(&self) -> bool {
-        self.has_missed && !self.is_prepared()
+        self.allocation_fell_short && !self.is_prepared()
     }
 
     /// Whether enough of the next segment is allocated for now.
@@ -476,23 +477,24 @@ impl<F: Files> Medium<F> {
     /// reserved for the cluster's own entries.
     #[must_use]
     pub fn room(&self) -> u64 {
-        let here = self.written.as_ref().map_or(0, |written| written.log.left());
-        let waste = RECORD_OVERHEAD + self.reserve.options.entry_bytes;
-        let usable = here.saturating_sub(waste) + self.reserve.left().saturating_sub(waste);
+        let current = self.written.as_ref().map_or(0, |written| written.log.left());
+        let overhead = RECORD_OVERHEAD + self.reserve.options.entry_bytes;
+        let usable =
+            current.saturating_sub(overhead) + self.reserve.left().saturating_sub(overhead);
         usable.saturating_sub(self.reserve.options.margin())
     }
 
     /// Like `room`, after a leader's snapshot has replaced the log.
     pub(crate) fn room_after_install(&self) -> u64 {
-        let waste = RECORD_OVERHEAD + self.reserve.options.entry_bytes;
-        let usable = self.reserve.left().saturating_sub(waste);
+        let overhead = RECORD_OVERHEAD + self.reserve.options.entry_bytes;
+        let usable = self.reserve.left().saturating_sub(overhead);
         usable.saturating_sub(self.reserve.options.margin())
     }
 
     /// Sets whether new segments are long, and which covered ones stay.
-    pub(crate) const fn set_wishes(&mut self, wishes: Wishes) {
-        self.reserve.long_log_space = wishes.space;
-        self.wishes = wishes;
+    pub(crate) const fn set_retention(&mut self, retention: Retention) {
+        self.reserve.long_log_space = retention.space;
+        self.retention = retention;
     }
 
     /// Whether the current segment belongs to a long log.
@@ -512,17 +514,17 @@ impl<F: Files> Medium<F> {
 }
 
 /// Deletes obsolete files left by a crash.
-pub(crate) fn clear<F: Files>(files: &F, void: &[u64]) -> Result<(), DiskError> {
+pub(crate) fn clear<F: Files>(files: &F, obsolete: &[u64]) -> Result<(), DiskError> {
     let sync_names =
         || files.sync_names().map_err(|error| DiskError::io(files.path(""), "synced", error));
     for name in [SNAPSHOT_NEW, STAGED, SPARE] {
         remove(files, name)?;
     }
-    if !void.is_empty() {
+    if !obsolete.is_empty() {
         // If the previous process was killed, the rename that made them obsolete may not be durable
         // yet.
         sync_names()?;
     }
-    void.iter().try_for_each(|number| remove(files, &segment_name(*number)))?;
+    obsolete.iter().try_for_each(|number| remove(files, &segment_name(*number)))?;
     sync_names()
 }

@@ -22,7 +22,7 @@ impl Options {
     }
 
     /// The minimum segment size, which holds a few of the largest entries.
-    pub(crate) const fn smallest(&self) -> u64 {
+    pub(crate) const fn min_segment_bytes(&self) -> u64 {
         SEGMENT_HEAD_BYTES as u64 + 4 * (RECORD_OVERHEAD + self.entry_bytes)
     }
 

@@ -87,10 +87,10 @@ pub(crate) struct Found {
     /// Where that new segment starts.
     pub(crate) next: SegmentStart,
     /// Obsolete segments.
-    pub(crate) void: Vec<u64>,
+    pub(crate) obsolete: Vec<u64>,
     /// Whether a segment that is still needed belongs to a long log.
     pub(crate) is_long: bool,
-    /// The places of the recovered entries.
+    /// The locations of the recovered entries.
     pub(crate) catalog: Catalog,
 }
 
@@ -169,7 +169,7 @@ pub(crate) fn find<F: Files>(files: &F, load: Load) -> Result<Found, DiskError> 
         check_owner(files, head, &slot)?;
     }
     let from = head.as_ref().map_or(1, |head| head.segment);
-    let void: Vec<u64> = numbers.extract_if(.., |number| *number < from).collect();
+    let obsolete: Vec<u64> = numbers.extract_if(.., |number| *number < from).collect();
     let may_begin = numbers.is_empty()
         && slot.segment < from
         && head.as_ref().is_some_and(|head| head.origin != Origin::Own);
@@ -222,7 +222,7 @@ pub(crate) fn find<F: Files>(files: &F, load: Load) -> Result<Found, DiskError> 
         is_far_trusted,
         tail,
         next: SegmentStart::fresh(from),
-        void,
+        obsolete,
         is_long,
         catalog: scanned.catalog,
     })
@@ -234,7 +234,7 @@ fn without_state<F: Files>(
     numbers: &[u64],
     has_snapshot: bool,
 ) -> Result<Found, DiskError> {
-    let is_begun = match numbers {
+    let has_records = match numbers {
         [] => false,
         [1] => {
             let (head, bytes) = read_segment(files, 1)?;
@@ -244,12 +244,12 @@ fn without_state<F: Files>(
         }
         [..] => true,
     };
-    if is_begun || has_snapshot {
+    if has_records || has_snapshot {
         let what = "the file is missing, but there are entries or a snapshot beside it".to_owned();
         return Err(DiskError::Damaged(Damage { file: files.path(STATE), offset: 0, what }));
     }
     let recovered = Recovered::default();
-    let void = numbers.to_vec();
+    let obsolete = numbers.to_vec();
     Ok(Found {
         recovered,
         measured: Measured::default(),
@@ -257,7 +257,7 @@ fn without_state<F: Files>(
         is_far_trusted: false,
         tail: None,
         next: SegmentStart::fresh(1),
-        void,
+        obsolete,
         is_long: false,
         catalog: Catalog::default(),
     })
@@ -297,8 +297,9 @@ fn check_numbers<F: Files>(
 /// Checks that the last segment reaches its confirmed end. Earlier segments are checked against
 /// their successor's header.
 fn check_end<F: Files>(files: &F, tail: &Tail, end: LogEnd) -> Result<(), DiskError> {
-    let is_meant = (end.incarnation, end.segment) == (tail.head.incarnation, tail.head.number);
-    if !is_meant || tail.sequence >= end.sequence {
+    let is_same_segment =
+        (end.incarnation, end.segment) == (tail.head.incarnation, tail.head.number);
+    if !is_same_segment || tail.sequence >= end.sequence {
         return Ok(());
     }
     let what = match end.sequence - tail.sequence {
@@ -375,7 +376,7 @@ impl Scanned {
     ) -> Result<Option<Tail>, DiskError> {
         let mut older = Vec::with_capacity(heads.len());
         let mut tail = None;
-        for (place, SegmentHead { number, .. }) in heads.iter().enumerate() {
+        for (position, SegmentHead { number, .. }) in heads.iter().enumerate() {
             let (head, bytes) = read_segment(files, *number)?;
             let path = files.path(&segment_name(*number));
             if head.incarnation != slot.hard.incarnation {
@@ -383,14 +384,15 @@ impl Scanned {
                 let what = format!("this segment belongs to another incarnation ({other})");
                 return Err(DiskError::Foreign { file: path, what });
             }
-            let following = heads.get(place + 1).map(|next| next.first);
-            if place == 0 {
+            let following = heads.get(position + 1).map(|next| next.first);
+            if position == 0 {
                 (self.start, self.end) = (head.previous.index, head.previous.index);
                 self.previous = Some(head.previous);
                 self.highest = head.previous.index;
                 summary.segments.0 = *number;
             }
-            let end = scan(&path, &bytes, &head, following, |section| self.take(&path, section));
+            let end =
+                scan(&path, &bytes, &head, following, |section| self.apply_run(&path, section));
             let End { offset, last_at, sequence, torn } = end.map_err(DiskError::Damaged)?;
             summary.segments.1 = *number;
             summary.records += sequence - head.first;
@@ -407,7 +409,7 @@ impl Scanned {
     }
 
     /// Applies a run, which replaces all entries from its first index.
-    fn take(
+    fn apply_run(
         &mut self,
         file: &str,
         (first, run, offset, record): Section<'_>,

@@ -22,7 +22,7 @@ pub struct Replay {
 }
 
 /// Decides which entries stay in the node's log: the uncommitted ones, and the latest that fit.
-struct Room {
+struct Capacity {
     bytes: usize,
     slots: u64,
     commit: Index,
@@ -52,8 +52,8 @@ impl Replay {
         mut self,
         node: &mut Node<P, MEMBERS, SESSIONS, PENDING>,
     ) -> Result<(), StartError> {
-        let room = Room::of::<P, MEMBERS>(node.raft(), self.commit, self.last);
-        let (first, latest) = self.take_latest(&room).map_err(StartError::Disk)?;
+        let capacity = Capacity::of::<P, MEMBERS>(node.raft(), self.commit, self.last);
+        let (first, latest) = self.take_latest(&capacity).map_err(StartError::Disk)?;
         let fail = |error| StartError::Raft { directory: self.directory.clone(), error };
         for run in self.runs {
             apply_older(&run.map_err(StartError::Disk)?.1, node).map_err(fail)?;
@@ -63,13 +63,13 @@ impl Replay {
             let error = io::Error::new(io::ErrorKind::InvalidData, "entries are missing");
             return Err(StartError::Disk(DiskError::io(self.directory, "read", error)));
         }
-        room.replay(first, &latest, node).map_err(fail)
+        capacity.replay(first, &latest, node).map_err(fail)
     }
 
     /// Reads back from the log's end until it has all entries that stay in memory.
-    fn take_latest(&mut self, room: &Room) -> Result<Run, DiskError> {
+    fn take_latest(&mut self, capacity: &Capacity) -> Result<Run, DiskError> {
         let (mut first, mut bytes, mut runs) = (self.last.next(), 0, Vec::new());
-        while room.keeps(first, bytes)
+        while capacity.keeps(first, bytes)
             && let Some((from, run)) = self.runs.next_back().transpose()?
         {
             (first, bytes) = (from, bytes + run.len());
@@ -96,12 +96,12 @@ impl Recovered {
         node: &mut Node<P, MEMBERS, SESSIONS, PENDING>,
     ) -> Result<(), RaftError> {
         let commit = self.hard.map_or(Index::ZERO, |hard| hard.commit);
-        let room = Room::of::<P, MEMBERS>(node.raft(), commit, self.last.index);
-        room.replay(self.base.index.next(), &self.run, node)
+        let capacity = Capacity::of::<P, MEMBERS>(node.raft(), commit, self.last.index);
+        capacity.replay(self.base.index.next(), &self.run, node)
     }
 }
 
-impl Room {
+impl Capacity {
     fn of<P: Platform, const MEMBERS: usize>(
         raft: &RaftOf<P, MEMBERS>,
         commit: Index,

@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 
 use coracle::Index;
 
-/// What the node wants of the log.
+/// The node's limits on keeping covered segments.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Wishes {
+pub(crate) struct Retention {
     /// If the node wants a long log: the free bytes that this needs.
     pub(crate) space: Option<u64>,
     /// The most bytes that the whole log may take with covered segments.
@@ -36,14 +36,14 @@ impl Covered {
     /// written, and `spare` how many bytes are free beyond what a long log needs, or lacking if negative.
     pub(crate) fn release(
         &mut self,
-        wishes: Wishes,
+        retention: Retention,
         (newest, segment_bytes): (u64, u64),
         mut spare: i128,
     ) -> Vec<u64> {
         let mut released = Vec::new();
         while let Some(&(number, highest)) = self.0.front() {
             let bytes = (newest + 1 - number) * segment_bytes;
-            if highest > wishes.held && bytes <= wishes.budget && spare >= 0 {
+            if highest > retention.held && bytes <= retention.budget && spare >= 0 {
                 break;
             }
             self.0.pop_front();

@@ -23,15 +23,15 @@ enum Progress<F: Files> {
 }
 
 impl<F: Files> PendingSave<F> {
-    /// Starts writing. `at_end` is dropped once [`end`](Self::end) no longer has to wait, even if
+    /// Starts writing. `on_done` is dropped once [`end`](Self::end) no longer has to wait, even if
     /// the thread panics.
-    pub(crate) fn begin(plan: Plan<F>, blocks: Blocks, at_end: impl Send + 'static) -> Self {
+    pub(crate) fn begin(plan: Plan<F>, blocks: Blocks, on_done: impl Send + 'static) -> Self {
         let blocks = Arc::new(blocks);
-        let there = (plan.clone(), Arc::clone(&blocks));
+        let for_thread = (plan.clone(), Arc::clone(&blocks));
         let thread = thread::Builder::new().name("snapshot".to_owned());
         let thread = thread.spawn(move || {
-            let _at_end = at_end;
-            write(&there.0, &there.1)
+            let _on_done = on_done;
+            write(&for_thread.0, &for_thread.1)
         });
         let progress = match thread {
             Ok(thread) => Progress::OnThread(thread),

@@ -36,7 +36,7 @@ pub(crate) fn scan(
     bytes: &[u8],
     head: &SegmentHead,
     following: Option<u64>,
-    mut take: impl FnMut(Section<'_>) -> Result<(), Damage>,
+    mut on_section: impl FnMut(Section<'_>) -> Result<(), Damage>,
 ) -> Result<End, Damage> {
     let damage = |offset: usize, what: &str| Damage {
         file: file.to_owned(),
@@ -46,20 +46,20 @@ pub(crate) fn scan(
     let mut at = SEGMENT_HEAD_BYTES;
     let mut last_at = at;
     let mut sequence = head.first;
-    while let Some((body, behind)) = record(bytes, at, head.salt, sequence) {
+    while let Some((body, next_at)) = record(bytes, at, head.salt, sequence) {
         let mut from = at + RECORD_HEAD_BYTES;
         let mut rest = body;
-        let (start, end) = (to_u64(at), to_u64(behind));
+        let (start, end) = (to_u64(at), to_u64(next_at));
         let record = Records { segment: head.number, salt: head.salt, sequence, start, end };
         while !rest.is_empty() {
             let section =
                 section(rest).ok_or_else(|| damage(from, "a run of entries is malformed"))?;
             let (first, run, more) = section;
-            take((first, run, to_u64(from + SECTION_BYTES), record))?;
+            on_section((first, run, to_u64(from + SECTION_BYTES), record))?;
             from += rest.len() - more.len();
             rest = more;
         }
-        (last_at, at, sequence) = (at, behind, sequence.saturating_add(1));
+        (last_at, at, sequence) = (at, next_at, sequence.saturating_add(1));
     }
     let rest = bytes.get(at..).unwrap_or_default();
     let (offset, last_at) = (to_u64(at), to_u64(last_at));

@@ -128,10 +128,10 @@ pub(crate) fn read<F: Files>(files: &F, is_far_trusted: bool) -> Result<(Slot, b
     let mut newest: Option<Slot> = None;
     let mut is_whole = true;
     let mut other_version = None;
-    let mut refused = None;
+    let mut read_error = None;
     for place in places {
         let slot = read_place(&file, *place).unwrap_or_else(|error| {
-            refused = Some(error);
+            read_error = Some(error);
             Err(None)
         });
         match slot {
@@ -148,7 +148,7 @@ pub(crate) fn read<F: Files>(files: &F, is_far_trusted: bool) -> Result<(Slot, b
         }
     }
     let file = files.path(STATE);
-    match (newest, other_version, refused) {
+    match (newest, other_version, read_error) {
         (Some(slot), None, _) => Ok((slot, is_whole)),
         (_, Some(WITNESS_VERSION), _) => {
             let what =

@@ -53,9 +53,9 @@ impl<T: File> Spool<T> {
     fn wait_until(
         &self,
         timeout: Duration,
-        is_so: fn(&State<T>) -> bool,
+        condition: fn(&State<T>) -> bool,
     ) -> MutexGuard<'_, State<T>> {
-        let waited = self.changed.wait_timeout_while(self.state(), timeout, |it| !is_so(it));
+        let waited = self.changed.wait_timeout_while(self.state(), timeout, |it| !condition(it));
         waited.unwrap_or_else(PoisonError::into_inner).0
     }
 
@@ -102,7 +102,7 @@ impl<T: File> Spool<T> {
             }
             self.change(|state| {
                 state.written += 1;
-                if number >= FRONT_BLOCKS {
+                if number >= RESIDENT_BLOCKS {
                     state.blocks.remove(&number);
                 }
             });
@@ -148,11 +148,11 @@ impl<F: Files> StagingFile<F> {
             is_stopped: false,
         });
         let spool = Arc::new(Spool { state, changed: Condvar::new() });
-        let (there, shared) = (files.clone(), Arc::clone(&spool));
+        let (thread_files, shared) = (files.clone(), Arc::clone(&spool));
         let work = move || {
             drop(before);
             let has_work = |it: &State<_>| it.is_stopped || it.written < it.pushed;
-            while shared.try_drain(&there, length)
+            while shared.try_drain(&thread_files, length)
                 && !shared.wait_until(FOREVER, has_work).is_stopped
             {}
         };
@@ -164,7 +164,7 @@ impl<F: Files> StagingFile<F> {
     /// Whether the queue can take another piece.
     pub(crate) fn has_room(&self) -> bool {
         let state = self.spool.state();
-        state.pushed - state.written < QUEUED_BLOCKS || state.error.is_some()
+        state.pushed - state.written < MAX_QUEUED_BLOCKS || state.error.is_some()
     }
 
     /// Waits at most for `timeout` until the file exists.
@@ -229,11 +229,11 @@ impl Removal {
             work();
             return Self(None);
         }
-        let (hand_over, handed) = channel::<Box<dyn FnOnce() + Send>>();
+        let (sender, receiver) = channel::<Box<dyn FnOnce() + Send>>();
         let thread = thread::Builder::new().name("staging".to_owned());
-        let thread = thread.spawn(move || handed.into_iter().for_each(|work| work()));
+        let thread = thread.spawn(move || receiver.into_iter().for_each(|work| work()));
         // Without a thread, do it synchronously.
-        if let Err(SendError(work)) = hand_over.send(Box::new(work)) {
+        if let Err(SendError(work)) = sender.send(Box::new(work)) {
             work();
         }
         Self(thread.ok())
@@ -262,8 +262,8 @@ fn create<F: Files>(files: &F, length: u64) -> Result<F::File, DiskError> {
 
 /// A timeout that overflows no system's clock.
 pub(crate) const FOREVER: Duration = Duration::from_secs(1 << 30);
-/// 8 MiB wait for the disk at most.
-const QUEUED_BLOCKS: u64 = 128;
+/// At most 8 MiB wait for the disk.
+const MAX_QUEUED_BLOCKS: u64 = 128;
 const UNSYNCED_BLOCKS: u64 = 32;
 /// These stay in memory, because the node itself reads the members and sessions from them.
-const FRONT_BLOCKS: u64 = 64;
+const RESIDENT_BLOCKS: u64 = 64;

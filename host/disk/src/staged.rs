@@ -20,16 +20,16 @@ pub(crate) struct Staged<T> {
     sums: Sums,
     /// The bytes that follow those blocks.
     tail: Vec<u8>,
-    /// Pieces behind a gap, by offset. The protocol's window bounds them.
-    early: BTreeMap<u64, Vec<u8>>,
+    /// Pieces after a gap, by offset. The protocol's window bounds them.
+    out_of_order: BTreeMap<u64, Vec<u8>>,
     /// The block that was read last, and its number.
     cached: Option<(u64, Block)>,
 }
 
 impl<T: File> Staged<T> {
     pub(crate) fn new(name: SnapshotName, spool: Arc<Spool<T>>) -> Self {
-        let (sums, tail, early) = (Sums::default(), Vec::new(), BTreeMap::new());
-        Self { name, spool, sums, tail, early, cached: None }
+        let (sums, tail, out_of_order) = (Sums::default(), Vec::new(), BTreeMap::new());
+        Self { name, spool, sums, tail, out_of_order, cached: None }
     }
 
     /// Another reader of a complete snapshot.
@@ -41,14 +41,14 @@ impl<T: File> Staged<T> {
     /// under the same name.
     pub(crate) fn put(&mut self, offset: u64, bytes: &[u8]) {
         if offset > self.end() {
-            let known = self.early.entry(offset).or_default();
+            let known = self.out_of_order.entry(offset).or_default();
             known.extend(bytes.get(known.len()..).unwrap_or_default());
             return;
         }
         self.append(offset, bytes);
-        while let Some((offset, _)) = self.early.first_key_value()
+        while let Some((offset, _)) = self.out_of_order.first_key_value()
             && *offset <= self.end()
-            && let Some((offset, bytes)) = self.early.pop_first()
+            && let Some((offset, bytes)) = self.out_of_order.pop_first()
         {
             self.append(offset, &bytes);
         }
@@ -60,9 +60,9 @@ impl<T: File> Staged<T> {
     }
 
     fn append(&mut self, offset: u64, bytes: &[u8]) {
-        let mut rest = bytes.get(narrow(self.end() - offset)..).unwrap_or_default();
+        let mut rest = bytes.get(to_usize(self.end() - offset)..).unwrap_or_default();
         while !rest.is_empty() && !self.is_complete() {
-            let size = narrow(BLOCK_BYTES.min(self.name.length - self.sums.length()));
+            let size = to_usize(BLOCK_BYTES.min(self.name.length - self.sums.length()));
             let (now, later) = rest.split_at(rest.len().min(size - self.tail.len()));
             self.tail.reserve_exact(size - self.tail.len());
             self.tail.extend(now);
@@ -106,21 +106,21 @@ impl<T: File> Staged<T> {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         while !into.is_empty() && offset < self.end() {
-            let start = narrow(offset % BLOCK_BYTES);
+            let start = to_usize(offset % BLOCK_BYTES);
             offset += into.write(&self.block(offset / BLOCK_BYTES)?[start..])? as u64;
         }
         if !into.is_empty() {
-            self.read_early(offset, into);
+            self.read_out_of_order(offset, into);
         }
         Ok(())
     }
 
     #[cold]
-    fn read_early(&self, offset: u64, into: &mut [u8]) {
+    fn read_out_of_order(&self, offset: u64, into: &mut [u8]) {
         into.fill(0);
-        for (start, bytes) in self.early.range(..offset + into.len() as u64) {
-            let bytes = bytes.get(narrow(offset.saturating_sub(*start))..).unwrap_or_default();
-            let to = &mut into[narrow(start.saturating_sub(offset))..];
+        for (start, bytes) in self.out_of_order.range(..offset + into.len() as u64) {
+            let bytes = bytes.get(to_usize(offset.saturating_sub(*start))..).unwrap_or_default();
+            let to = &mut into[to_usize(start.saturating_sub(offset))..];
             to.iter_mut().zip(bytes).for_each(|(to, from)| *to = *from);
         }
     }
@@ -162,6 +162,6 @@ impl<T: File> Source for StagedSource<'_, T> {
     }
 }
 
-fn narrow(bytes: u64) -> usize {
+fn to_usize(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }

@@ -44,7 +44,7 @@ impl Sums {
     }
 
     /// Whether these bytes match the checksum of this block.
-    pub(crate) fn is_block(&self, number: u64, bytes: &[u8]) -> bool {
+    pub(crate) fn matches_block(&self, number: u64, bytes: &[u8]) -> bool {
         let full = usize::try_from(number).ok().and_then(|number| self.blocks.get(number));
         crc32fast::hash(bytes) == full.copied().unwrap_or_else(|| self.rest.clone().finalize())
     }

@@ -17,12 +17,12 @@ use crate::error::DiskError;
 use crate::files::{File, Files};
 use crate::medium::{Batch, Medium};
 use crate::names::STAGED;
-use crate::retention::Wishes;
+use crate::retention::Retention;
 use crate::saving::PendingSave;
 use crate::snapshot::{Blocks, SnapshotMeta};
 use crate::stepper::Mode;
 pub(crate) use queue::{Complete, News};
-use queue::{Job, Queue, taken_by};
+use queue::{Job, Queue, space_needed};
 pub(crate) use stepped::Stepped;
 
 /// The state shared by the node's thread and the writer thread.
@@ -32,7 +32,7 @@ pub(crate) struct Shared<F: Files, T> {
     changed: Condvar,
     /// Locked during writes.
     medium: Mutex<Medium<F>>,
-    /// The fields of [`Wishes`]. The space is zero if no long log is wanted.
+    /// The fields of [`Retention`]. The space is zero if no long log is wanted.
     long_log_space: AtomicU64,
     budget: AtomicU64,
     held: AtomicU64,
@@ -79,7 +79,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
     /// Queues a write, merging it into the last queued batch if possible.
     pub(crate) fn submit(&self, more: Batch, receipt: T) -> Result<(), DiskError> {
         let mut queue = self.healthy_queue()?;
-        queue.room = queue.room.saturating_sub(taken_by(&more));
+        queue.room = queue.room.saturating_sub(space_needed(&more));
         match queue.jobs.back_mut() {
             Some(Job::Write(batch, last)) => {
                 batch.hard = more.hard.or(batch.hard);
@@ -109,8 +109,8 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         // Earlier jobs may use up the space that would be left after the install.
         let is_next =
             !queue.is_writing && queue.jobs.iter().all(|job| matches!(job, Job::Close(_)));
-        let behind = if is_next { queue.room_after_install } else { 0 };
-        queue.room = queue.room.min(behind);
+        let room_after = if is_next { queue.room_after_install } else { 0 };
+        queue.room = queue.room.min(room_after);
         queue.jobs.push_back(Job::Install(Box::new(complete), receipt));
         self.wake_writer(queue);
         Ok(())
@@ -147,7 +147,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         Ok((std::mem::replace(&mut queue.news, News::none()), queue.is_long))
     }
 
-    /// See [`Wishes`].
+    /// See [`Retention`].
     pub(crate) fn want_long_log(&self, space: Option<u64>, budget: u64) {
         self.long_log_space.store(space.unwrap_or(0), Ordering::Relaxed);
         self.budget.store(budget, Ordering::Relaxed);
@@ -223,7 +223,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
     fn write_all(self: &Arc<Self>, wake: &impl Fn(), saving: &mut Option<PendingSave<F>>) {
         let mut queue = self.queue();
         // When allocating the next segment was last put off, and when it last failed.
-        let (mut deferred_at, mut missed_at) = (None, None);
+        let (mut deferred_at, mut failed_at) = (None, None);
         loop {
             queue = self.notify(queue, wake);
             if queue.failure.is_some() {
@@ -233,7 +233,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
                 queue = self.work(queue, |medium, news| self.run_job(job, medium, saving, news));
                 queue.is_saving = saving.is_some();
                 queue = self.notify(queue, wake);
-            } else if queue.is_at_end() {
+            } else if queue.should_exit() {
                 return drop(self.work(queue, |medium, _| medium.settle()));
             }
             let (is_settled, is_prepared, is_low) = {
@@ -242,11 +242,11 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
             };
             let is_idle = queue.is_idle();
             let is_due = |at: Option<Instant>| at.is_none_or(|at| at.elapsed() >= RESERVE_INTERVAL);
-            if is_low && is_due(if is_prepared { deferred_at } else { missed_at }) {
+            if is_low && is_due(if is_prepared { deferred_at } else { failed_at }) {
                 // Do this even when busy: without a reserve, commands are eventually refused.
                 queue = self.work(queue, |medium, _| medium.allocate());
                 deferred_at = self.medium().is_running_low().then(Instant::now);
-                missed_at = (!self.medium().is_prepared()).then(Instant::now);
+                failed_at = (!self.medium().is_prepared()).then(Instant::now);
             } else if is_idle && !is_settled {
                 queue = self.wait(queue, Some(SETTLE_AFTER));
                 if queue.is_idle() {
@@ -267,7 +267,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
     ) -> Result<(), DiskError> {
         let [space, budget, held] =
             [&self.long_log_space, &self.budget, &self.held].map(|it| it.load(Ordering::Relaxed));
-        medium.set_wishes(Wishes {
+        medium.set_retention(Retention {
             space: (space > 0).then_some(space),
             budget,
             held: Index(held),
@@ -315,7 +315,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
     }
 
     fn sweep(&self, medium: &mut Medium<F>) -> Result<(), DiskError> {
-        if medium.sweep(SWEPT_SEGMENTS)? {
+        if medium.sweep(SEGMENTS_PER_SWEEP)? {
             self.queue().jobs.push_back(Job::Sweep);
         }
         Ok(())
@@ -323,7 +323,9 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
 
     /// Closes a replaced snapshot. Freeing a large one would hold up the writes behind it.
     fn free(&self, file: Arc<F::File>) {
-        if self.mode == Mode::Threaded && file.length().is_ok_and(|length| length > LARGE_BYTES) {
+        if self.mode == Mode::Threaded
+            && file.length().is_ok_and(|length| length > LARGE_FILE_BYTES)
+        {
             // Without a thread, the file is closed here.
             let _detached = thread::Builder::new().name("closing".to_owned()).spawn(|| drop(file));
         }
@@ -419,5 +421,5 @@ impl<F: Files, T: Copy + Send + 'static> Drop for OnWritten<F, T> {
 const SETTLE_AFTER: Duration = Duration::from_millis(20);
 /// The retry interval for allocations on a full disk.
 const RESERVE_INTERVAL: Duration = Duration::from_millis(200);
-const SWEPT_SEGMENTS: usize = 4;
-const LARGE_BYTES: u64 = 32 << 20;
+const SEGMENTS_PER_SWEEP: usize = 4;
+const LARGE_FILE_BYTES: u64 = 32 << 20;

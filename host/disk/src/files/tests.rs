@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{Error, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use super::{Directory, sync_above};
+use super::{Directory, sync_ancestors};
 use crate::label::Label;
 
 const DATA: &str = "/var/lib/coracle/4";
@@ -13,7 +13,7 @@ const DATA: &str = "/var/lib/coracle/4";
 /// The directories that are synced, and the result, when `refusing` fails with `kind`.
 fn synced(refusing: &str, kind: ErrorKind) -> (Vec<PathBuf>, Option<ErrorKind>) {
     let mut synced = Vec::new();
-    let done = sync_above(Path::new(DATA), |parent| {
+    let done = sync_ancestors(Path::new(DATA), |parent| {
         synced.push(parent.to_owned());
         if parent == Path::new(refusing) { Err(Error::from(kind)) } else { Ok(()) }
     });

@@ -39,9 +39,9 @@ fn replace_syncing(
 pub fn remove(path: impl AsRef<Path>) -> io::Result<()> {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let number = COUNT.fetch_add(1, Ordering::Relaxed);
-    let doomed = path.as_ref().with_file_name(format!("{DELETED}{}-{number}", std::process::id()));
-    fs::rename(path, &doomed)?;
-    fs::remove_file(doomed)
+    let renamed = path.as_ref().with_file_name(format!("{DELETED}{}-{number}", std::process::id()));
+    fs::rename(path, &renamed)?;
+    fs::remove_file(renamed)
 }
 
 /// Completes or undoes what a crash has interrupted. The directory must be locked.
@@ -76,7 +76,7 @@ pub fn visible(names: Vec<String>) -> Vec<String> {
     names
 }
 
-/// The place of a file in a directory that this process may not repair.
+/// The actual path of a file in a directory that this process may not repair.
 pub fn locate(path: PathBuf) -> PathBuf {
     Some(replaced(&path)).filter(|old| !path.exists() && old.exists()).unwrap_or(path)
 }

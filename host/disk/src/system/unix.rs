@@ -50,7 +50,7 @@ pub const fn visible(names: Vec<String>) -> Vec<String> {
     names
 }
 
-/// The place of a file in a directory that this process may not repair.
+/// The actual path of a file in a directory that this process may not repair.
 pub const fn locate(path: PathBuf) -> PathBuf {
     path
 }

@@ -113,13 +113,13 @@ impl<F: Files, T> Queue<F, T> {
         self.jobs.is_empty() && !self.is_writing && !self.is_saving
     }
 
-    pub(super) fn is_at_end(&self) -> bool {
+    pub(super) fn should_exit(&self) -> bool {
         self.is_closed && self.is_done()
     }
 
     /// Whether there is nothing to do until something changes.
     pub(super) fn is_idle(&self) -> bool {
-        !self.has_ready_job() && !self.is_at_end()
+        !self.has_ready_job() && !self.should_exit()
     }
 
     /// Records the outcome of the job that was being written.
@@ -143,17 +143,17 @@ impl<F: Files, T> Queue<F, T> {
         self.is_long = medium.is_long();
         self.released_at = medium.released_at();
         let install = self.jobs.iter().position(|job| matches!(job, Job::Install(..)));
-        let at_first = match install {
+        let initial = match install {
             None => medium.room(),
             Some(0) => self.room_after_install,
             Some(_) => 0,
         };
-        let behind = self.jobs.iter().skip(install.map_or(0, |place| place + 1));
-        let taken = behind.map(|job| match job {
-            Job::Write(batch, _) => taken_by(batch),
+        let later_jobs = self.jobs.iter().skip(install.map_or(0, |position| position + 1));
+        let taken = later_jobs.map(|job| match job {
+            Job::Write(batch, _) => space_needed(batch),
             Job::Save(..) | Job::Finish | Job::Sweep | Job::Install(..) | Job::Close(_) => 0,
         });
-        self.room = at_first.saturating_sub(taken.sum());
+        self.room = initial.saturating_sub(taken.sum());
     }
 }
 
@@ -175,7 +175,7 @@ impl<F: Files, T> News<F, T> {
 }
 
 /// An upper bound on the log space that a batch needs.
-pub(super) fn taken_by(batch: &Batch) -> u64 {
+pub(super) fn space_needed(batch: &Batch) -> u64 {
     let bytes: usize = batch.runs.iter().map(|(_, run)| run.len()).sum();
     bytes as u64 + RECORD_OVERHEAD * (batch.runs.len() as u64).max(1)
 }
