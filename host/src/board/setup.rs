@@ -243,7 +243,8 @@ fn erase_note(board: &Status) -> Option<String> {
             "this board takes up to {erase}ms to erase a page, and the election timeout is \
              {election}ms. It erases ahead, so failovers work. But while a server is down, commands \
              pause for an erase and an election after every {writes} writes. --write-pause makes \
-             that rarer, and --election {safe_election}ms..{}ms here and on the servers avoids the election",
+             that rarer, and --election {safe_election}ms..{}ms here and on the servers avoids \
+             the election",
             2 * safe_election
         )
     })

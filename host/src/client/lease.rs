@@ -10,7 +10,11 @@ cfg_select! {
         use plain::run_under_lease;
     }
     _ => {
-        fn run_under_lease(_: &str, _: &[String], _: coracle_store::LeaseGuard) -> Result<ExitCode, ClientError> {
+        fn run_under_lease(
+            _: &str,
+            _: &[String],
+            _: coracle_store::LeaseGuard,
+        ) -> Result<ExitCode, ClientError> {
             unreachable!("refused before the lease is kept")
         }
     }

@@ -78,7 +78,9 @@ pub fn run(arguments: &BrokerArguments) -> io::Result<()> {
             result = listen(own_name, &mut published, &node) => with_endpoint(pub_endpoint, result),
             result = send(to_send, sender) => with_endpoint(router_endpoint, result),
             // The acknowledgements carry no new information.
-            result = async { loop { acknowledged.recv().await?; } } => with_endpoint(router_endpoint, result),
+            result = async { loop { acknowledged.recv().await?; } } => {
+                with_endpoint(router_endpoint, result)
+            }
             _signalled = shutdown.recv() => Ok(()),
             () = await_parent_exit(parent) => Ok(()),
             () = node.ended() => Ok(()),

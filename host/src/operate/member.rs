@@ -305,8 +305,8 @@ fn shown(listing: &Listing, json: bool) -> String {
 
 /// The time for a lookup that a command can do without.
 const LOOKUP_LIMIT: Duration = Duration::from_secs(1);
-const STALE_LIST_WARNING: &str = "this list may be old: none of its members knows a leader, so either a majority is \
-    down or the node that answered was removed";
+const STALE_LIST_WARNING: &str = "this list may be old: none of its members knows a leader, so \
+    either a majority is down or the node that answered was removed";
 /// Appended to the result for a future voter.
 pub const PENDING_VOTE_NOTE: &str = "; it gets its vote when it has the log";
 /// Appended to the result for a witness.

@@ -138,8 +138,8 @@ impl Examiner {
         Ok(observation)
     }
 
-    /// Like [`observe`](Self::observe), but also takes a new container for that of a part that is connected
-    /// to an engine. That is a guess, which may only refuse a new definition.
+    /// Like [`observe`](Self::observe), but also takes a new container for that of a part that is
+    /// connected to an engine. That is a guess, which may only refuse a new definition.
     pub fn observe_first_start(&self) -> io::Result<Observation> {
         let mut observation = self.observe()?;
         let Some(clients) = self.clients.as_ref().filter(|_| observation.flaw.is_none()) else {

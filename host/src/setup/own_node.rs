@@ -73,8 +73,8 @@ pub fn check_owner(file: &ConfigFile) -> io::Result<()> {
     let kind = |is_witness| if is_witness { "witness" } else { "server" };
     Err(io::Error::other(format!(
         "{} holds the data of the {} with id {}, but {} calls this machine {}, a {} with id {}; nothing was \
-         changed. {COPIED_FILE_HINT}. If this machine is a clone of that one, move the directory away. Otherwise correct \
-         that line under [machines]",
+         changed. {COPIED_FILE_HINT}. If this machine is a clone of that one, move the directory \
+         away. Otherwise correct that line under [machines]",
         file.data_dir.display(),
         kind(label.is_witness),
         label.identity.id,
@@ -117,8 +117,8 @@ pub fn check_own_address(file: &ConfigFile) -> io::Result<Option<Status>> {
         );
         if !matches!(holds_cluster(&file.data_dir), Ok(true)) || check_owner(file).is_err() {
             return Err(io::Error::other(format!(
-                "{why}; nothing was changed. {COPIED_FILE_HINT}. Otherwise correct the address under [machines] or, \
-                 behind NAT, set listen = \":{}\" under [node]",
+                "{why}; nothing was changed. {COPIED_FILE_HINT}. Otherwise correct the address \
+                 under [machines] or, behind NAT, set listen = \":{}\" under [node]",
                 local.port()
             )));
         }
@@ -152,7 +152,8 @@ pub fn check_own_address(file: &ConfigFile) -> io::Result<Option<Status>> {
     }
     Err(io::Error::other(format!(
         "{path} calls this machine {name}, but the node that answers at {} does not use {}; nothing was \
-         changed. {COPIED_FILE_HINT}. If that node is this machine's own, stop it, and move its data to that directory",
+         changed. {COPIED_FILE_HINT}. If that node is this machine's own, stop it, and move its \
+         data to that directory",
         own.address,
         file.data_dir.display()
     )))
@@ -203,7 +204,8 @@ pub fn check_vacant(file: &ConfigFile, survey: &Survey) -> io::Result<()> {
         .is_some_and(|status| status.member.id.0 == *id)
     {
         format!(
-            "That node is running. {COPIED_FILE_HINT}. A further machine needs a name and an id of its own"
+            "That node is running. {COPIED_FILE_HINT}. A further machine needs a name and an id of \
+             its own"
         )
     } else {
         format!(

@@ -106,7 +106,9 @@ impl Relay {
         if let (Some(name), Some(contact)) = (self.names.get(position), contact) {
             contact.sent = Some(now);
             let data = BASE64.encode(datagram);
-            let message = json!({ "type": "raft", "source": self.own_name, "destination": name, "data": data });
+            let source = &self.own_name;
+            let message =
+                json!({ "type": "raft", "source": source, "destination": name, "data": data });
             // A slow broker drops datagrams, like any network.
             let _lost = self.outgoing.try_send(message);
         }

@@ -108,8 +108,8 @@ impl Guard {
         Ok(code(first.wait()?))
     }
 
-    /// Handles the next event. Returns whether the first process, at the other end of `first_pipe`, has
-    /// ended.
+    /// Handles the next event. Returns whether the first process, at the other end of `first_pipe`,
+    /// has ended.
     fn step(&mut self, first_pipe: Option<&PipeWriter>) -> io::Result<bool> {
         let remaining = (!self.ignores_renewals).then(|| self.deadline.stop.saturating_sub(now()));
         let ready = wait(self.orders.as_ref(), first_pipe, remaining)?;

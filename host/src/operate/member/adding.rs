@@ -157,8 +157,8 @@ pub fn replace(
         let (old_kind, new_kind) =
             if new.is_witness { ("server", "witness") } else { ("witness", "server") };
         return Err(Unfinished::Failed(Failure::refused(format!(
-            "node {old} is a {old_kind}, and the node at {} a {new_kind}: start a {old_kind} in its place, or add the {new_kind} under \
-             another id and then remove node {old}",
+            "node {old} is a {old_kind}, and the node at {} a {new_kind}: start a {old_kind} in \
+             its place, or add the {new_kind} under another id and then remove node {old}",
             new.address
         ))));
     }
