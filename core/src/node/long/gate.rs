@@ -25,8 +25,15 @@ pub enum LongReadiness {
 pub(super) struct Gate {
     term: Term,
     confirmed: Vec<MemberId>,
-    /// When the current inquiry began, and when its last question was sent.
-    asked: Option<(Ticks, Ticks)>,
+    inquiry: Option<Inquiry>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Inquiry {
+    /// For how long members have been asked in vain.
+    waited: Ticks,
+    /// When the last question was sent.
+    asked_at: Ticks,
 }
 
 impl Gate {
@@ -64,7 +71,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         };
         let (unsure, first) = raft.others_but(is_settled);
         if first.is_none() {
-            gate.asked = None;
+            gate.inquiry = None;
             return Ok(());
         }
         // A presumed member that cannot answer yet will soon answer or count as down.
@@ -74,16 +81,22 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let (_, unknown) = raft.others_but(|member| is_settled(member) || is_presumed(member));
         let (now, timeout) = (raft.now(), raft.shortest_election());
         let patience = timeout.times(ASKING_TIMEOUTS);
-        let ongoing = gate.asked.filter(|(_, last)| now.since(*last) <= patience);
-        let began = ongoing.filter(|_| suspect.is_some()).map_or(now, |(began, _)| began);
-        let interval = Ticks(timeout.0 / QUESTIONS).min(raft.heartbeat_interval());
-        if ongoing.is_none_or(|(_, last)| now.since(last) >= interval) {
-            gate.asked = Some((began, now));
-            self.send_signal(Signal::LongQuestion, unsure);
-        }
         let limit =
             if unknown.is_some() { patience } else { timeout.times(PRESUMED_ASKING_TIMEOUTS) };
-        let blocker = unknown.or(suspect).filter(|_| now.since(began) > limit);
+        // Questions go out only when a client retries. A long pause counts little, and ends a verdict.
+        let waited = match gate.inquiry.filter(|_| suspect.is_some()) {
+            Some(it) if now.since(it.asked_at) <= patience => {
+                it.waited.plus(now.since(it.asked_at))
+            }
+            Some(it) if it.waited <= limit => it.waited.plus(timeout),
+            Some(_) | None => Ticks(0),
+        };
+        let interval = Ticks(timeout.0 / QUESTIONS).min(raft.heartbeat_interval());
+        if gate.inquiry.is_none_or(|it| now.since(it.asked_at) >= interval) {
+            gate.inquiry = Some(Inquiry { waited, asked_at: now });
+            self.send_signal(Signal::LongQuestion, unsure);
+        }
+        let blocker = unknown.or(suspect).filter(|_| waited > limit);
         Err(blocker.map_or(LongReadiness::Asking, LongReadiness::Blocked))
     }
 }

@@ -114,3 +114,16 @@ fn the_inquiry_restarts_while_a_marked_member_is_out_of_touch() {
     assert_eq!(readiness, BLOCKED);
     assert!(after > 15 * TIMEOUT, "{after}");
 }
+
+#[test]
+fn a_client_that_retries_slowly_still_gets_a_verdict() {
+    let mut cluster = formed([HOST, HOST, BOARD]);
+    let verdicts = [(); 7].map(|()| {
+        let readiness = cluster.node(0).long_readiness();
+        (0..5 * TIMEOUT / STEP).for_each(|_| cluster.pass(STEP));
+        readiness
+    });
+    assert_eq!(verdicts[..5], [LongReadiness::Asking; 5]);
+    // By then the board may have been replaced.
+    assert_eq!(verdicts[5..], [BLOCKED, LongReadiness::Asking]);
+}
