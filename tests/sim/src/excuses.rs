@@ -61,8 +61,8 @@ crate::excuses! {
         "a command of a new level may take effect although it was refused",
         "a duplicate may arrive once all members support it";
     REMOVED_BOARD:
-        "a board that was removed may stop with an error",
-        "if it lags, it may be sent a snapshot whose sessions no longer have to fit it";
+        "a removed board that has been elected may stop with an error",
+        "it campaigns until its removal is known to be committed, and may be lent later entries";
     REMOVED_OLD_PROGRAM:
         "an old program that was removed may stop with an error. None is added once the level \
          has risen",

@@ -295,7 +295,7 @@ fn node<const SESSIONS: usize, const PENDING: usize>(
 ) -> Result<Box<dyn Peer>, String> {
     let mut node = Node::<Sim, MEMBERS, SESSIONS, PENDING>::new(raft, disk.clone(), machine);
     #[cfg(feature = "alloc")]
-    if plan.long_bytes > 0 {
+    if plan.long_bytes > 0 && !plan.is_small(place) {
         node.allow_long_commands(coracle::LongLimits::new(1 << 16, 1 << 16));
     } else if !plan.programs.is_empty() && !plan.is_small(place) {
         // This only marks it as a server.

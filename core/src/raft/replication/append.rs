@@ -166,12 +166,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     pub(in crate::raft) fn last_sendable_index(&self, peer: usize) -> Index {
         let is_voter = self.quorums.peers().contains(peer);
         #[cfg(feature = "alloc")]
-        if !is_voter
-            && self.fits_small_members_in.is_some()
-            && let Some(Link { is_listed: false, small_until: Some(removal), .. }) =
-                self.links.get(peer)
-        {
-            return self.commit.min(*removal);
+        if !is_voter && let Some(removal) = self.small_removal(peer) {
+            return self.commit.min(removal);
         }
         if is_voter { self.log.last().index } else { self.commit }
     }

@@ -56,7 +56,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && self.small_newcomers().any(|member| self.peer_of(member) == Some(peer))
     }
 
-    /// Whether such a member was refused since the last `take_small_member`.
+    /// The entry that has removed this follower, if it may be a board. Later states need not fit it.
+    pub(in crate::raft) fn small_removal(&self, peer: usize) -> Option<Index> {
+        let link = self.links.get(peer).filter(|link| !link.is_listed)?;
+        link.small_until.filter(|_| self.fits_small_members_in.is_some())
+    }
+
+    /// Whether a board was refused since the last `take_small_member`.
     pub(crate) const fn is_small_member_waiting(&self) -> bool {
         self.is_small_member_waiting
     }

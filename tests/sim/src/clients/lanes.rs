@@ -14,7 +14,7 @@ use crate::plan::Plan;
 /// What the clients of all teams share.
 #[derive(Clone, Debug, Default)]
 pub struct Teams {
-    sessions: [Option<Session>; 2],
+    sessions: [Option<Session>; 3],
     /// The abandoned commands of lanes, with their encoded tickets.
     parked: Vec<(OperationId, Vec<u8>)>,
     /// Statistics, by name.
@@ -48,11 +48,11 @@ enum Work {
 }
 
 impl Seat {
-    /// The first three or four clients form a team. The others form a second one, or stay alone.
+    /// Three or four clients form a team. A last one that is left over stays alone.
     pub(super) fn new(plan: &Plan, place: usize) -> Option<Self> {
         let size = if plan.seed & 4 == 0 { 3 } else { 4 };
         let team = place / size;
-        if plan.programs.is_empty() || team > 0 && plan.clients.count == size + 1 {
+        if plan.programs.is_empty() || team * size + 1 == plan.clients.count {
             return None;
         }
         let is_pinned = plan.seed >> team & 1 == 1;

@@ -19,8 +19,8 @@ impl Plan {
     pub(super) fn with_wide_sessions(mut self, choice: &Choice) -> Self {
         let chance = choice.draws(Dimension::Wide, self.seed).filter(|_| cfg!(feature = "alloc"));
         let Some(mut chance) = chance else { return self };
-        // Long commands would stop a board, and a cluster that outgrows its founders cannot wait.
-        let has_small = self.long_bytes == 0 && !self.is_outgrown && chance.permille(500);
+        // A cluster that outgrows its founders cannot wait.
+        let has_small = !self.is_outgrown && chance.permille(500);
         // A leader of an earlier version makes no room for a board.
         let is_upgraded = chance.permille(500) && !has_small;
         for node in 0..self.nodes() {
@@ -36,7 +36,7 @@ impl Plan {
         if self.programs.contains(&Program::Small) {
             self.tables = Tables::Roomy;
         }
-        self.clients.count = chance.between(4, 5) as usize;
+        self.clients.count = chance.between(4, 8) as usize;
         // An abandoned command parks its lane.
         self.clients.quitting = chance.pick(&[50, 200, 500]);
         let room = &mut self.disk.habits.snapshot_room;

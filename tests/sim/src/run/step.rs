@@ -40,6 +40,9 @@ impl Scene for Stage<'_> {
 
     fn is_command(&self, index: Index) -> bool {
         let entry = self.peer.raft().entry(index);
+        // A new cluster switches to wide sessions by itself, and no client can have seen that.
+        #[cfg(feature = "alloc")]
+        let entry = entry.filter(|entry| coracle::internal::session_switch(entry) != Some(true));
         entry.is_some_and(|entry| entry.kind == EntryKind::Command)
     }
 

@@ -74,8 +74,8 @@ impl Run {
         peer.limit(limits);
     }
 
-    /// Whether a board has met sessions that it cannot apply, which only a removed one may. A server
-    /// then takes its place.
+    /// Whether a board has met sessions that it cannot apply, which only a removed one may, as leader.
+    /// A server then takes its place.
     pub(super) fn stops_as_board(
         &mut self,
         node: usize,
@@ -92,7 +92,8 @@ impl Run {
         let newest = all.max_by_key(|raft| raft.last()).unwrap_or(peer.raft());
         let mut members = newest.configuration().members.iter();
         let is_removed = members.all(|it| it.member != peer.raft().member());
-        ensure(23, excuses::REMOVED_BOARD.covers(is_removed), || {
+        let is_elected = peer.raft().hard_state().vote == Some(peer.raft().member());
+        ensure(23, excuses::REMOVED_BOARD.covers(is_removed && is_elected), || {
             format!(
                 "the board n{node} meets {}",
                 if is_wide { "the switch" } else { "too many sessions" }
