@@ -45,7 +45,12 @@ static void check_node(int error, const char *what) {
 
 static uint64_t now(void) {
     struct timespec time;
-    check(!clock_gettime(CLOCK_MONOTONIC, &time), "clock");
+#ifdef __APPLE__
+    clockid_t clock = CLOCK_MONOTONIC_RAW; /* CLOCK_MONOTONIC can step backwards there. */
+#else
+    clockid_t clock = CLOCK_MONOTONIC;
+#endif
+    check(!clock_gettime(clock, &time), "clock");
     return (uint64_t)time.tv_sec * 1000 + (uint64_t)time.tv_nsec / 1000000;
 }
 

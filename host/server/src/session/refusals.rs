@@ -17,10 +17,11 @@ mod linux {
 
     /// Enables the reports. Calls on the socket may then fail because of an earlier datagram.
     pub fn heed(socket: &UdpSocket) {
-        let told = match socket.local_addr() {
-            Ok(SocketAddr::V6(_)) => setsockopt(socket, sockopt::Ipv6RecvErr, &true),
-            Ok(SocketAddr::V4(_)) | Err(_) => setsockopt(socket, sockopt::Ipv4RecvErr, &true),
-        };
+        // An IPv6 socket needs both options, since it may also send to IPv4.
+        let mut told = setsockopt(socket, sockopt::Ipv4RecvErr, &true);
+        if socket.local_addr().is_ok_and(|address| address.is_ipv6()) {
+            told = told.and(setsockopt(socket, sockopt::Ipv6RecvErr, &true));
+        }
         if let Err(error) = told {
             debug!("closed ports cannot be detected: {error}");
         }
@@ -32,8 +33,8 @@ mod linux {
         let flags = MsgFlags::MSG_ERRQUEUE | MsgFlags::MSG_DONTWAIT;
         let told = recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut none, None, flags);
         let to = told.ok()?.address?;
-        let old = to.as_sockaddr_in().map(|it| SocketAddrV4::from(*it).into());
-        old.or_else(|| to.as_sockaddr_in6().map(|it| SocketAddrV6::from(*it).into()))
+        let ipv4 = to.as_sockaddr_in().map(|it| SocketAddrV4::from(*it).into());
+        ipv4.or_else(|| to.as_sockaddr_in6().map(|it| SocketAddrV6::from(*it).into()))
     }
 }
 
