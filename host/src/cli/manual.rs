@@ -129,7 +129,7 @@ mod tests {
             assert!(script.contains("data-dir") && script.contains("is-leader"), "{shell}");
             // Its name, or its first words where commands are described.
             let is_hidden =
-                |it: &str| it.contains("coracle,floor") || it.contains("One process of");
+                |it: &str| it.contains("coracle,floor") || it.contains("baseline process");
             assert!(!is_hidden(&script), "{shell}");
         }
     }

@@ -36,7 +36,7 @@ pub struct JoiningArguments {
     /// without this option it could start an empty cluster of its own.
     #[arg(long, value_name = "HOST:PORT,...", conflicts_with_all = ["port", "peers"])]
     join: Option<String>,
-    /// Join as a learner, which receives all entries but does not vote
+    /// Join as a learner, which receives the committed entries but does not vote
     #[arg(long, requires = "join")]
     learner: bool,
     /// Wait for `coracle member add` or `coracle member replace`; keep this option at every later
