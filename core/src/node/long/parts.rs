@@ -23,6 +23,9 @@ pub const LONG_LEVEL: u8 = 62;
 /// The maximum size of a part without its bytes: a tag and two 35-bit varints.
 pub(super) const PART_OVERHEAD: usize = 11;
 
+/// Beyond this, memory grows only as the parts of a command arrive.
+const MAX_RESERVED_BYTES: usize = 2 << 20;
+
 /// Shorter responses are always retained.
 const SHORT_RESPONSE_BYTES: usize = 1024;
 
@@ -177,6 +180,7 @@ impl LongState {
     ) -> Result<Option<Vec<u8>>, CannotApply> {
         if offset == 0 {
             self.collected.clear();
+            self.collected.reserve(total.min(MAX_RESERVED_BYTES));
         }
         if offset != self.collected.len() {
             return Err(CannotApply::Undecodable);

@@ -206,6 +206,7 @@ impl Draft {
         of: Option<&'static str>,
     ) -> Result<Self, String> {
         let (mut writer, mut hasher) = (Writer::default(), Hasher::default());
+        writer.bytes.reserve(USUAL_BYTES);
         let walked = value.walk(&mut [&mut writer as &mut dyn Sink, &mut hasher]);
         walked.map_err(|why| format!("it cannot be encoded: {}", writer.explain(root, &why)))?;
         let written = hasher.fingerprint();
@@ -263,6 +264,8 @@ impl Refusal {
     }
 }
 
+/// Most commands fit this with their notes, and so need one allocation.
+const USUAL_BYTES: usize = 256;
 const ANOTHER_VALUE: &str = "it reads back as another value: look for `skip_deserializing`, and for \
     `untagged` variants that look alike";
 

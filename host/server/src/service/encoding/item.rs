@@ -1,5 +1,6 @@
 //! The structure of encoded bytes, without a copy of them.
 
+use rmp::Marker;
 use rmpv::ValueRef;
 
 /// One value with all of its parts.
@@ -29,14 +30,8 @@ impl<'a> Item<'a> {
     fn read(bytes: &'a [u8], at: usize) -> Option<Self> {
         let (mut rest, mut open, mut has_marks) = (bytes, 1_usize, false);
         while open > 0 {
-            let head = Head::read(&mut rest)?;
-            has_marks |= matches!(head, Head::Some);
-            open = (open - 1).checked_add(match head {
-                Head::Some => 1,
-                Head::Array(length) => length,
-                Head::Map(length) => length.checked_mul(2)?,
-                Head::Scalar(_) => 0,
-            })?;
+            has_marks |= rest.first() == Some(&SOME);
+            open = (open - 1).checked_add(skip_head(&mut rest)?)?;
         }
         Some(Self { at, bytes: &bytes[..bytes.len() - rest.len()], has_marks })
     }
@@ -124,9 +119,6 @@ impl<'a> Item<'a> {
 impl<'a> Head<'a> {
     pub fn read(bytes: &mut &'a [u8]) -> Option<Self> {
         let (&marker, mut rest) = bytes.split_first()?;
-        let length = |rest: &mut &[u8], size| {
-            Some(rest.split_off(..size)?.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)))
-        };
         let head = match marker {
             SOME => Self::Some,
             // Most values are names, which are worth a shortcut.
@@ -147,6 +139,43 @@ impl<'a> Head<'a> {
     }
 }
 
+/// Skips what [`Head::read`] would read, and returns the number of parts that follow.
+fn skip_head(bytes: &mut &[u8]) -> Option<usize> {
+    let (content, parts) = match Marker::from_u8(*bytes.split_off_first()?) {
+        Marker::FixPos(_) | Marker::FixNeg(_) | Marker::Null | Marker::True | Marker::False => {
+            (0, 0)
+        }
+        Marker::Reserved => (0, 1),
+        Marker::FixArray(count) => (0, count.into()),
+        Marker::Array16 => (0, length(bytes, 2)?),
+        Marker::Array32 => (0, length(bytes, 4)?),
+        Marker::FixMap(count) => (0, usize::from(count) * 2),
+        Marker::Map16 => (0, length(bytes, 2)? * 2),
+        Marker::Map32 => (0, length(bytes, 4)?.checked_mul(2)?),
+        Marker::U8 | Marker::I8 => (1, 0),
+        Marker::U16 | Marker::I16 | Marker::FixExt1 => (2, 0),
+        Marker::U32 | Marker::I32 | Marker::F32 => (4, 0),
+        Marker::U64 | Marker::I64 | Marker::F64 => (8, 0),
+        Marker::FixStr(count) => (count.into(), 0),
+        Marker::Str8 | Marker::Bin8 => (length(bytes, 1)?, 0),
+        Marker::Str16 | Marker::Bin16 => (length(bytes, 2)?, 0),
+        Marker::Str32 | Marker::Bin32 => (length(bytes, 4)?, 0),
+        // An extension has a byte for its type.
+        Marker::FixExt2 => (3, 0),
+        Marker::FixExt4 => (5, 0),
+        Marker::FixExt8 => (9, 0),
+        Marker::FixExt16 => (17, 0),
+        Marker::Ext8 => (length(bytes, 1)? + 1, 0),
+        Marker::Ext16 => (length(bytes, 2)? + 1, 0),
+        Marker::Ext32 => (length(bytes, 4)?.checked_add(1)?, 0),
+    };
+    bytes.split_off(..content).map(|_| parts)
+}
+
+fn length(bytes: &mut &[u8], size: usize) -> Option<usize> {
+    Some(bytes.split_off(..size)?.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)))
+}
+
 fn short_text(marker: u8, bytes: &[u8]) -> Option<(&str, &[u8])> {
     let (text, rest) = bytes.split_at_checked(usize::from(marker & 0x1f))?;
     Some((str::from_utf8(text).ok()?, rest))
@@ -157,3 +186,31 @@ pub const NIL: u8 = 0xc0;
 pub const SOME: u8 = 0xc1;
 /// A text that names no field and no variant.
 pub const NO_NAME: &[u8] = b"\xa2\0\0";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_head_is_skipped_as_it_is_read() {
+        for (marker, size) in (0..=u8::MAX).flat_map(|it| [0, 1, 3].map(|size| (it, size))) {
+            let mut bytes = [2; 600];
+            bytes[0] = marker;
+            bytes[1..=size].fill(0);
+            for end in [1, 2, 3, 5, 9, 600] {
+                let (mut read, mut skipped) = (&bytes[..end], &bytes[..end]);
+                let parts = Head::read(&mut read).map(|head| match head {
+                    Head::Some => (1, read.len()),
+                    Head::Array(length) => (length, read.len()),
+                    Head::Map(length) => (2 * length, read.len()),
+                    Head::Scalar(_) => (0, read.len()),
+                });
+                assert_eq!(
+                    skip_head(&mut skipped).map(|it| (it, skipped.len())),
+                    parts,
+                    "{marker}"
+                );
+            }
+        }
+    }
+}
