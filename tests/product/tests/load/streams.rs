@@ -1,7 +1,11 @@
 //! Writers at a follower, whose commands cross a narrow or a lossy link to the leader.
 
+use coracle_server::internal::encoding::decode;
+use coracle_store::Change;
+use coracle_store::internal::direct;
+
 use crate::links::{bottleneck, link, take_offered};
-use crate::writers::Writers;
+use crate::writers::{Writers, outcome};
 use crate::{SECOND, defaults, node, play, term, trio};
 
 #[test]
@@ -41,5 +45,21 @@ fn random_loss_does_not_stop_a_stream() {
         });
         println!("a follower's writers with 0, 10 and 30 % lost: {done:?} in half a second");
         assert!(done[1] >= done[0] / 3 && done[2] >= done[0] / 10);
+    });
+}
+
+#[test]
+fn ordered_commands_of_4_kb_do_not_take_a_round_trip_each() {
+    play(|sim| {
+        let [_, follower] = trio(sim, &defaults());
+        let change = Change::new().set("key", vec![7; 4000]);
+        sim.client(&[1, 2, 3]).change(&change).unwrap();
+        sim.set_conditions(link(20, 0));
+        let (handle, bytes) = (sim.handle(follower).unwrap(), direct::encode_change(&change, None));
+        let command = decode(bytes.as_ref().unwrap()).unwrap();
+        let mut all: Vec<_> = (0..200).map(|_| handle.begin_command(&command)).collect();
+        sim.serve_handles(follower);
+        sim.sleep(SECOND);
+        assert!(all.iter_mut().all(|it| matches!(outcome(it), Some(Ok(_)))));
     });
 }

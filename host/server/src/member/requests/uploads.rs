@@ -224,14 +224,15 @@ impl Uploads {
         self.all.retain_mut(|upload| {
             let Upload { sender, offer, state, gate_id, is_deferred, .. } = upload;
             let (State::Whole(bytes), false) = (state, *is_deferred) else { return true };
-            let is_next = is_next(offer, node);
+            let is_long = offer.command.is_some() && bytes.len() > node.short_command_limit();
+            let is_next = !(is_long && is_waiting) && is_next(offer, node);
             let held = Held { bytes, is_next, id: gate_id };
             if offer.command.is_some() && delays(node, held) || !is_next {
                 return true;
             }
-            if offer.command.is_some() && bytes.len() > node.short_command_limit() {
-                is_waiting = is_waiting
-                    || matches!(node.long_readiness(), LongReadiness::Busy | LongReadiness::Asking);
+            if is_long {
+                is_waiting =
+                    matches!(node.long_readiness(), LongReadiness::Busy | LongReadiness::Asking);
                 if is_waiting {
                     return true;
                 }
@@ -256,8 +257,8 @@ impl Uploads {
         has_delivered
     }
 
-    /// Grants memory in order of arrival. A command gets none before its predecessor is proposed, or
-    /// the two could wait for each other. The member's own commands need no transfer: returns whether
+    /// Grants memory in order of arrival. Commands get little before their predecessors are proposed,
+    /// or the two could wait for each other. The member's own commands need no transfer: returns whether
     /// any of those became whole.
     fn grant<M: StateMachine>(
         &mut self,
@@ -266,7 +267,7 @@ impl Uploads {
         report: Reports<'_>,
     ) -> bool {
         let is_granted = |upload: &&Upload| !matches!(upload.state, State::Queued);
-        let used: usize =
+        let mut used: usize =
             self.all.iter().filter(is_granted).map(|it| it.offer.bytes as usize).sum();
         let mut free = TRANSFER_BYTES.max(2 * self.limit).saturating_sub(used);
         let (mut readiness, mut has_whole) = (None, false);
@@ -290,8 +291,9 @@ impl Uploads {
                 report(upload.sender, TransferReply::Refused { limit, by }, &[]);
                 return false;
             }
-            if is_next(&upload.offer, node) {
+            if used + total <= EARLY_BYTES || free > 0 && is_next(&upload.offer, node) {
                 if total <= free {
+                    used += total;
                     let Sender { route, number, .. } = upload.sender;
                     upload.state = if let Some(bytes) = own.hand_over(route.client, number) {
                         has_whole = true;
@@ -353,5 +355,7 @@ fn is_next<M: StateMachine>(offer: &Offer, node: &HostNode<M>) -> bool {
 
 /// The parts that all clients together may have in flight, unless there are more clients.
 const IN_FLIGHT: usize = 96;
+/// While no more than this is granted, a command need not wait for its predecessor before it is sent.
+const EARLY_BYTES: usize = 64 << 10;
 /// How long a transfer is kept for a silent client.
 pub const SILENCE: Ticks = Ticks(3_000_000);
