@@ -18,6 +18,7 @@ pub use crate::node::CommandContent;
 #[cfg(feature = "alloc")]
 pub use crate::node::{LONG_LEVEL, LongReadiness, MIN_SESSIONS, Opening, session_switch};
 pub use crate::raft::{Membership, NarrowPath};
+pub use crate::round_trip::RoundTrip;
 pub use crate::types::Nonce;
 use crate::*;
 
@@ -152,6 +153,8 @@ forward! {
         fn admin_in_term(self: &mut Self, server: Option<usize>, admin: Admin, term: Term) -> Result<(), StartError>;
         #[cfg(feature = "alloc")]
         fn close(self: &mut Self, buffer: &mut [u8]) -> Option<(A, usize)>;
+        #[cfg(feature = "alloc")]
+        fn count_sent(self: &mut Self, copies: u64);
         #[cfg(feature = "alloc")]
         fn enter_lane(self: &mut Self, grant: Grant, lane: Lane);
         #[cfg(feature = "alloc")]

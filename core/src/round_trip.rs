@@ -4,7 +4,7 @@ use crate::types::Ticks;
 
 /// A smoothed round-trip time and its variation.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct RoundTrip {
+pub struct RoundTrip {
     /// Eight times the round trip, or zero before the first sample.
     smoothed: u64,
     /// Four times its variation.
@@ -13,10 +13,10 @@ pub(crate) struct RoundTrip {
 
 impl RoundTrip {
     /// The state before the first sample.
-    pub(crate) const UNKNOWN: Self = Self { smoothed: 0, variation: 0 };
+    pub const UNKNOWN: Self = Self { smoothed: 0, variation: 0 };
 
     /// Adds a sample.
-    pub(crate) fn add_sample(&mut self, span: Ticks) {
+    pub fn add_sample(&mut self, span: Ticks) {
         let sample = span.0.max(1);
         if self.smoothed == 0 {
             self.smoothed = sample.saturating_mul(8);
@@ -38,12 +38,14 @@ impl RoundTrip {
     }
 
     /// The smoothed round trip, if there has been a sample.
-    pub(crate) fn smoothed(&self) -> Option<Ticks> {
+    #[must_use]
+    pub fn smoothed(&self) -> Option<Ticks> {
         (self.smoothed != 0).then_some(Ticks(self.smoothed / 8))
     }
 
     /// `SRTT + 4 RTTVAR`, after which an answer is probably lost. Zero before the first sample.
-    pub(crate) fn timeout(&self) -> Ticks {
+    #[must_use]
+    pub fn timeout(&self) -> Ticks {
         Ticks((self.smoothed / 8).saturating_add(self.variation))
     }
 }

@@ -37,6 +37,18 @@ impl Lane {
         Self { sequence: u64::from(LANES) + u64::from(index), number: 0 }
     }
 
+    /// The sequence number of its command.
+    #[must_use]
+    pub const fn sequence(self) -> u64 {
+        self.sequence
+    }
+
+    /// The number of the last request before that command.
+    #[must_use]
+    pub const fn number(self) -> u64 {
+        self.number
+    }
+
     /// The lane after a command whose last request had this number.
     #[must_use]
     pub fn next(self, number: u64) -> Self {
@@ -74,6 +86,11 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         // Checking the session is up to the client that has opened it.
         let session = Session::new(grant.session, grant.epoch, lane.sequence, Ticks::NEVER);
         (self.session, self.phase) = (Some(session), Phase::Idle);
+    }
+
+    /// Counts the copies of its new command that a stream has sent. It accepts the replies to those.
+    pub(crate) const fn count_sent(&mut self, copies: u64) {
+        (self.number, self.asked_at) = (self.number.saturating_add(copies), self.now);
     }
 
     /// Pads its commands for short responses again.

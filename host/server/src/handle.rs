@@ -25,7 +25,7 @@ use crate::platform::{HostNode, ThreadMachine};
 use admission::Admission;
 use leadership::Views;
 use pending::{OWN_THREAD, Pending, Promise};
-use request::{Contact, Follower, Request};
+use request::{Contact, Done, Follower, Request};
 use submission::{Kind, Submission, Submitted};
 use view::View;
 
@@ -141,13 +141,9 @@ impl<M: ThreadMachine> Handle<M> {
         level: Option<u8>,
     ) -> Pending<M::Response> {
         let (promise, pending) = self.pending(Failure::Unknown);
-        match submission {
-            Ok(submission) => self.ask(Request::Submit(
-                submission,
-                Box::new(move |ending| promise.keep(submitted::response(ending, level))),
-            )),
-            Err(failure) => promise.keep(Err(failure)),
-        }
+        let done =
+            move |ending: request::Ending<'_>| promise.keep(submitted::response(ending, level));
+        self.start(submission, Box::new(done));
         pending
     }
 
@@ -440,6 +436,14 @@ impl<M: ThreadMachine> Handle<M> {
 
     pub(crate) fn pending<T>(&self, broken: fn(Why) -> Failure) -> (Promise<T>, Pending<T>) {
         Pending::on(self.thread(), broken)
+    }
+
+    /// Submits a command, or tells `done` why there is none.
+    pub(crate) fn start(&self, submission: Result<Submission, Failure>, done: Done) {
+        match submission {
+            Ok(submission) => self.ask(Request::Submit(submission, done)),
+            Err(failure) => done(request::Ending::Failed(failure, None)),
+        }
     }
 
     /// A request to a member that has ended fails at once.

@@ -62,9 +62,10 @@ use maintenance::moving::Moving;
 use node_clock::NodeClock;
 use port::Port;
 use reorder::Reorder;
-pub(crate) use requests::commands::Commands;
+pub(crate) use requests::commands::{Commands, Outgoing};
 use requests::downloads::Downloads;
 use requests::forward::Forwarder;
+use requests::loopback::Loopback;
 use requests::opener::Opener;
 use requests::reads::Reads;
 pub(crate) use requests::uploads::Held;
@@ -97,6 +98,7 @@ pub struct Member<M: ThreadMachine> {
     forwarder: Forwarder,
     commands: Commands,
     opener: Opener,
+    loopback: Loopback,
     streams: Streams,
     reads: Reads<M>,
     reorder: Reorder,
@@ -175,6 +177,7 @@ impl<M: ThreadMachine> Member<M> {
             forwarder: Forwarder::new(),
             commands: Commands::new(roster.listen, patience, ChaCha8Rng::from_rng(&mut random)),
             opener: Opener::new(settings.tables),
+            loopback: Loopback::default(),
             streams: Streams::default(),
             reads: Reads::new(patience),
             reorder: Reorder::default(),

@@ -5,6 +5,7 @@ mod compaction;
 mod courier;
 mod epochs;
 mod following;
+mod jobs;
 mod link;
 mod names;
 mod newcomers;
@@ -46,7 +47,7 @@ use udp::Udp;
 
 pub use courier::{Courier, Delivery};
 pub use epochs::InEpoch;
-pub(crate) use serving::Job;
+pub(crate) use jobs::Jobs;
 pub use transport::Transport;
 
 /// A blocking client of a cluster. It runs one operation at a time, each within a time limit.

@@ -1,8 +1,7 @@
 //! Carries the short commands of a wide session to the leader, several per datagram.
 //!
 //! A *bundle* holds commands. The leader confirms it with a receipt, which ends the repeats and frees
-//! the congestion window, and it bundles the replies too. Each command still has a client of its own,
-//! whose clock stands still while the stream decides when to repeat it.
+//! the congestion window, and it bundles the replies too. The stream decides when to repeat a command.
 
 mod bundle;
 mod receiver;
@@ -12,12 +11,13 @@ mod tests;
 use std::collections::VecDeque;
 
 use coracle::Ticks;
-use coracle::internal::{Arrived, Congestion, Grant};
+use coracle::internal::{Arrived, Congestion, Grant, RoundTrip};
 
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::RETRY;
 use crate::transfer::BOUNDS;
-pub use bundle::{Bundle, Receipt, Replies, Requests, stream_client};
+use bundle::{Bundle, MAX_REPLY_BYTES};
+pub use bundle::{Item, Receipt, Replies, Requests, stream_client};
 pub use receiver::Streams;
 
 /// The sending end.
@@ -32,10 +32,14 @@ pub struct Stream {
     lost: Vec<u64>,
     /// Commands in bundles before this one were sent to another leader.
     first: u64,
+    restarted_at: Ticks,
     /// The last bundle of which a command was answered.
     answered: u64,
-    round_trip: Estimate,
-    response_time: Estimate,
+    round_trip: RoundTrip,
+    response_time: RoundTrip,
+    /// The length of the longest recent response that fits a bundle, and whether the last one did not.
+    response_bytes: usize,
+    is_response_long: bool,
     /// When the last receipt came or the timer last fired, and how often it has since.
     waits_since: Ticks,
     timeouts: u32,
@@ -71,10 +75,6 @@ pub enum Rank {
     Other,
 }
 
-/// A smoothed duration and its variation (RFC 6298), once there is a sample.
-#[derive(Clone, Copy, Default)]
-struct Estimate(Option<(u64, u64)>);
-
 impl Stream {
     pub fn new(grant: Grant) -> Self {
         Self {
@@ -84,9 +84,12 @@ impl Stream {
             in_flight: VecDeque::new(),
             lost: Vec::new(),
             first: 0,
+            restarted_at: Ticks(0),
             answered: 0,
-            round_trip: Estimate::default(),
-            response_time: Estimate::default(),
+            round_trip: RoundTrip::UNKNOWN,
+            response_time: RoundTrip::UNKNOWN,
+            response_bytes: SHORT_RESPONSE_BYTES,
+            is_response_long: false,
             waits_since: Ticks(0),
             timeouts: 0,
             may_probe: false,
@@ -95,9 +98,9 @@ impl Stream {
     }
 
     /// Starts over with another leader, which needs all commands again.
-    pub fn restart(&mut self) {
+    pub fn restart(&mut self, now: Ticks) {
         let number = self.number;
-        *self = Self { number, first: number, ..Self::new(self.bundle.grant()) };
+        *self = Self { number, first: number, restarted_at: now, ..Self::new(self.bundle.grant()) };
     }
 
     /// Whether the window has room for another command.
@@ -108,21 +111,37 @@ impl Stream {
             || self.bundle.is_empty() && (self.may_probe || self.in_flight.is_empty())
     }
 
-    /// Adds a client's request, and sends the bundle before it if that is full. Returns `None` if the
-    /// request is not one for a bundle.
+    /// The length of reply that a command pays for, or `None` if a bundle has no room for that.
+    pub fn reply_bytes(&self, at_least: usize) -> Option<u16> {
+        let bytes = (self.response_bytes + REPLY_OVERHEAD).max(at_least);
+        u16::try_from(bytes).ok().filter(|bytes| *bytes <= MAX_REPLY_BYTES)
+    }
+
+    pub const fn expects_long_response(&self) -> bool {
+        self.is_response_long
+    }
+
+    /// Notes the length of a response, from which that of the next ones is guessed.
+    pub fn on_response(&mut self, bytes: usize) {
+        self.is_response_long = bytes + REPLY_OVERHEAD > MAX_REPLY_BYTES.into();
+        if !self.is_response_long {
+            self.response_bytes = bytes.max(self.response_bytes * 15 / 16);
+        }
+    }
+
+    /// Adds a command, and sends the bundle before it if that is full.
     pub fn push(
         &mut self,
-        request: &[u8],
+        item: &Item<'_>,
         repeats: u32,
         now: Ticks,
         send: &mut dyn FnMut(&[u8]),
-    ) -> Option<Mark> {
-        let item = bundle::Item::read(request)?;
-        if !self.bundle.fits(&item) {
+    ) -> Mark {
+        if !self.bundle.fits(item) {
             self.flush(now, send);
         }
-        self.bundle.push(&item)?;
-        Some(Mark { bundle: self.number, at: now, repeats })
+        self.bundle.push(item);
+        Mark { bundle: self.number, at: now, repeats }
     }
 
     /// Marks a request that the member has handed to its own node, so that it cannot be lost.
@@ -133,6 +152,9 @@ impl Stream {
 
     /// Sends the bundle that is being filled.
     pub fn flush(&mut self, now: Ticks, send: &mut dyn FnMut(&[u8])) {
+        if self.bundle.is_empty() {
+            return;
+        }
         let (number, mut buffer) = (self.number, [0; DATAGRAM_BYTES as usize]);
         let Some(datagram) = self.bundle.take(number, &mut buffer) else { return };
         send(datagram);
@@ -148,11 +170,11 @@ impl Stream {
         }
         let newest = self.in_flight.iter().find(|it| it.number == receipt.newest);
         if let Some(newest) = newest {
-            self.round_trip.add(now.since(newest.at));
+            self.round_trip.add_sample(now.since(newest.at));
             (self.waits_since, self.timeouts) = (now, 0);
         }
         // Three later bundles are enough. Fewer may only have overtaken it.
-        let overdue = Ticks(self.round_trip.mean().0 / 4 * 5);
+        let overdue = Ticks(self.round_trip.smoothed().unwrap_or_default().0 / 4 * 5);
         let mut arrived = 0;
         self.in_flight.retain(|sent| {
             if receipt.has(sent.number) {
@@ -174,14 +196,14 @@ impl Stream {
     pub fn on_answered(&mut self, mark: Mark, now: Ticks) {
         self.answered = self.answered.max(mark.bundle);
         if mark.repeats == 0 {
-            self.response_time.add(now.since(mark.at));
+            self.response_time.add_sample(now.since(mark.at));
         }
     }
 
     /// When the last bundle counts as lost, unless a receipt comes.
     pub fn deadline(&self) -> Ticks {
         let Some(oldest) = self.in_flight.front() else { return Ticks::NEVER };
-        let timeout = self.round_trip.timeout(MIN_RECEIPT_TIMEOUT).unwrap_or(RETRY.0);
+        let timeout = timeout(self.round_trip, MIN_RECEIPT_TIMEOUT);
         oldest.at.max(self.waits_since).plus(backed_off(timeout, self.timeouts, RETRY.1))
     }
 
@@ -203,6 +225,12 @@ impl Stream {
         }
     }
 
+    /// No command that started at this time or later is repeated before the time that this returns.
+    pub fn first_repeat(&self, started_at: Ticks) -> Ticks {
+        let may_be_lost = !self.lost.is_empty() || started_at <= self.restarted_at;
+        if may_be_lost { Ticks(0) } else { started_at.plus(RETRY.0) }
+    }
+
     /// When to repeat a command. One that has arrived is repeated only if a later one was answered,
     /// so that its reply seems lost, or if it stands in for the others.
     pub fn repeats_at(&self, mark: Mark, rank: Rank) -> Ticks {
@@ -215,7 +243,7 @@ impl Stream {
         {
             return Ticks::NEVER;
         }
-        let timeout = self.response_time.timeout(RETRY.0).unwrap_or(RETRY.0);
+        let timeout = timeout(self.response_time, RETRY.0);
         let since = if has_own_timer { mark.at } else { mark.at.max(self.asked_at) };
         since.plus(backed_off(timeout, mark.repeats, RETRY.1))
     }
@@ -241,33 +269,20 @@ impl Stream {
     }
 }
 
-/// Whether a stream would carry this request.
-pub fn is_short_command(request: &[u8]) -> bool {
-    bundle::Item::read(request).is_some()
-}
-
-impl Estimate {
-    fn add(&mut self, Ticks(sample): Ticks) {
-        self.0 = Some(self.0.map_or((sample, sample / 2), |(mean, variation)| {
-            ((7 * mean + sample) / 8, (3 * variation + sample.abs_diff(mean)) / 4)
-        }));
-    }
-
-    fn mean(self) -> Ticks {
-        Ticks(self.0.map_or(0, |(mean, _)| mean))
-    }
-
-    /// At least twice the mean, since samples from one batch are alike and hide the variation.
-    fn timeout(self, least: Ticks) -> Option<Ticks> {
-        self.0.map(|(mean, variation)| Ticks(mean + mean.max(4 * variation)).max(least))
-    }
+/// At least twice the mean, since samples from one batch are alike and hide the variation.
+fn timeout(estimate: RoundTrip, least: Ticks) -> Ticks {
+    estimate.smoothed().map_or(RETRY.0, |mean| estimate.timeout().max(mean.times(2)).max(least))
 }
 
 /// Doubles a timeout for each attempt, but not beyond `most`.
-fn backed_off(timeout: Ticks, attempts: u32, most: Ticks) -> Ticks {
+pub fn backed_off(timeout: Ticks, attempts: u32, most: Ticks) -> Ticks {
     timeout.times(2_u64.saturating_pow(attempts)).min(most).max(timeout)
 }
 
 /// Shorter silence usually means a busy machine.
 const MIN_RECEIPT_TIMEOUT: Ticks = Ticks(5_000);
 const MAX_PROBES: usize = 16;
+/// What is expected before the first response.
+pub const SHORT_RESPONSE_BYTES: usize = 64;
+/// A reply without its response, with long numbers.
+const REPLY_OVERHEAD: usize = 72;

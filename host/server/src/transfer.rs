@@ -19,7 +19,7 @@ use crate::datagram::seal::FastChecksum;
 use crate::datagram::{HINTS, HINTS_AFTER, STEP};
 use crate::limits::DATAGRAM_BYTES;
 
-pub use client::{LongClient, TooLong};
+pub use client::{LongClient, MAX_SINGLE_COMMAND, TooLong};
 pub use flight::BOUNDS;
 
 /// A session, and the sequence number of one of its commands.
@@ -213,4 +213,4 @@ pub const SPAN: usize = 256;
 pub const WINDOW: usize = 64;
 
 /// The padding of a step: all but the header, route, variant, length prefix and seal.
-const STEP_BYTES: usize = FULL_BYTES - (HEADER_BYTES + 24 + 1 + 2 + FastChecksum::BYTES);
+pub const STEP_BYTES: usize = FULL_BYTES - (HEADER_BYTES + 24 + 1 + 2 + FastChecksum::BYTES);

@@ -72,9 +72,12 @@ impl<T> Pending<T> {
     }
 
     /// Like [`new`](Self::new), for an outcome that depends on this thread.
-    pub(crate) fn on(owner: ThreadId, broken: fn(Why) -> Failure) -> (Promise<T>, Self) {
+    pub(crate) fn on(
+        owner: impl Into<Option<ThreadId>>,
+        broken: fn(Why) -> Failure,
+    ) -> (Promise<T>, Self) {
         let (promise, pending) = Self::new(broken);
-        (promise, Self { owner: Some(owner), ..pending })
+        (promise, Self { owner: owner.into(), ..pending })
     }
 
     pub(crate) fn ready(outcome: Result<T, Failure>) -> Self {

@@ -53,8 +53,16 @@ impl<M: ThreadMachine> Inbox<M> {
         // The last round has started all that it could, so what is queued now really waits.
         self.admission.set_headroom(member.commands.headroom());
         self.is_woken.swap(false, Ordering::SeqCst);
+        let mut has_time = false;
         while let Ok(request) = self.receiver.try_recv() {
-            member.on_request(now(), request);
+            match request {
+                // Unlike a read, a command needs the time only for its limit.
+                Request::Submit(submission, done) if has_time => {
+                    member.commands.add(submission, done, member.now);
+                }
+                request => member.on_request(now(), request),
+            }
+            has_time = true;
         }
     }
 }

@@ -3,17 +3,17 @@
 use std::io;
 
 use coracle::internal::{NodeInternals, RaftInternals};
-use coracle::{Destination, Epoch, Event, Index, RoleName, Storage, Ticks};
+use coracle::{ClientRequest, Destination, Epoch, Event, Index, RoleName, Storage, Ticks};
 use log::{info, warn};
 
-use super::Member;
 use super::budget::Budget;
 use super::requests::opener::has_ended;
+use super::{Member, Outgoing};
 use crate::datagram::Endpoint;
 use crate::environment::Outbox;
 use crate::keys::sealing::Addressee;
 use crate::limits::{DATAGRAM_BYTES, MAX_TURN};
-use crate::platform::ThreadMachine;
+use crate::platform::{CLUSTER, ThreadMachine};
 
 impl<M: ThreadMachine> Member<M> {
     /// Polls until nothing is left. Datagrams between the node and its own clients bypass the socket.
@@ -142,10 +142,11 @@ impl<M: ThreadMachine> Member<M> {
     #[inline]
     fn send_outgoing_reply(&mut self, at: Endpoint, length: usize, out: &mut dyn Outbox) {
         let outgoing = std::mem::take(&mut self.outgoing);
-        if length > usize::from(DATAGRAM_BYTES) {
-            self.start_download(at, &outgoing[..length], out);
-        } else {
-            self.send_reply(at, &outgoing[..length], out);
+        let reply = &outgoing[..length];
+        if length <= usize::from(DATAGRAM_BYTES) {
+            self.send_reply(at, reply, out);
+        } else if at.remote != self.roster.listen || !self.commands.receive_whole(reply) {
+            self.start_download(at, reply, out);
         }
         self.outgoing = outgoing;
     }
@@ -156,20 +157,26 @@ impl<M: ThreadMachine> Member<M> {
             return false;
         }
         let (leader, own) = (self.remote_leader(), self.roster.listen.into());
-        let (mut has_sent, mut local) = (false, Vec::new());
+        let (mut has_sent, mut loopback) = (false, std::mem::take(&mut self.loopback));
         self.commands.follow(self.node.raft().leader(), leader.is_none());
-        let send = &mut |datagram: &[u8]| {
+        let send = &mut |request: Outgoing<'_>| {
             has_sent = true;
-            match leader {
-                Some(leader) => self.port.send(leader, datagram, self.now, out),
-                None => local.push(datagram.to_vec()),
+            match (leader, request) {
+                (Some(to), Outgoing::Datagram(it)) => self.port.send(to, it, self.now, out),
+                (None, _) | (_, Outgoing::Local(..)) => loopback.push(request),
             }
         };
-        self.opener.poll(&self.node, &mut self.commands, self.now, send);
+        let open = &mut |datagram: &[u8]| send(Outgoing::Datagram(datagram));
+        self.opener.poll(&self.node, &mut self.commands, self.now, open);
         self.commands.poll(&|epoch, session| has_ended(&self.node, epoch, session), send);
-        for datagram in local {
-            self.on_client_datagram(own, &datagram, out);
-        }
+        loopback.drain(|request| match request {
+            Outgoing::Datagram(datagram) => _ = self.on_client_datagram(own, datagram, out),
+            Outgoing::Local(grant, item) => {
+                let request = ClientRequest { length: usize::MAX, ..item.request(grant, CLUSTER) };
+                self.deliver_after(own, request, item.after, out);
+            }
+        });
+        self.loopback = loopback;
         has_sent
     }
 }

@@ -3,6 +3,7 @@
 pub mod commands;
 pub mod downloads;
 pub mod forward;
+pub mod loopback;
 pub mod opener;
 mod pace;
 pub mod reads;
@@ -154,7 +155,7 @@ impl<M: ThreadMachine> Member<M> {
 
     /// Like `deliver`, for a command that must not precede `after` in the log.
     #[inline]
-    fn deliver_after(
+    pub(super) fn deliver_after(
         &mut self,
         from: Endpoint,
         request: ClientRequest<'_>,

@@ -1,13 +1,20 @@
 //! A service's entries in the log, and the replies to them.
 
+use std::thread::ThreadId;
+
 use coracle::NodeId;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::build::Build;
+use super::encoding::Encoded;
 use super::ledger::{Subject, Verdict};
 use super::{Service, encoding, warnings};
 use crate::failure::{Failure, Reason};
+use crate::guards::probe::append;
+use crate::handle::pending::Pending;
+use crate::handle::request::{Done, Ending};
+use crate::handle::submitted;
 pub use crate::reply::Reply;
 
 /// A command of a [`Replica`](super::Replica).
@@ -57,19 +64,31 @@ impl<'a> Envelope<'a> {
     }
 }
 
-/// Encodes a command, and passes its envelope to `send`.
-pub fn wrap<S: Service, T>(
-    command: &S::Command,
-    send: impl FnOnce(&Envelope<'_>) -> T,
-) -> Result<T, Failure> {
+/// Encodes a command in its envelope.
+pub fn wrap<S: Service>(command: &S::Command) -> Result<Vec<u8>, Failure> {
     let stamp = Build::of::<S>().stamp();
     let (encoded, _) = encoding::encode(command, encoding::COMMAND, stamp).map_err(|why| {
         let why = format!("the command cannot be sent, because {why}");
         Failure::Refused(Reason::Unencodable.because(why))
     })?;
-    warnings::of_changes(S::NAME, &encoded.changed);
-    let shape = encoded.shape.to_le_bytes();
-    Ok(send(&Envelope::new(Content::Command { shape, bytes: &encoded.bytes })))
+    Ok(enclose(S::NAME, &encoded))
+}
+
+fn enclose(service: &str, Encoded { bytes, shape, changed }: &Encoded) -> Vec<u8> {
+    warnings::of_changes(service, changed);
+    let envelope = Envelope::new(Content::Command { shape: shape.to_le_bytes(), bytes });
+    append(Vec::with_capacity(bytes.len() + ENVELOPE_BYTES), &envelope)
+}
+
+/// Creates the outcome of a command, and the function that delivers it on the `owner` thread.
+pub fn pending<S: Service>(owner: Option<ThreadId>) -> (Pending<S::Response>, Done) {
+    let (promise, pending) = Pending::on(owner, Failure::Unknown);
+    (pending, Box::new(|ending| promise.keep(reply(ending).and_then(Reply::response::<S>))))
+}
+
+/// The part of that function that is compiled once.
+fn reply(ending: Ending<'_>) -> Result<Reply, Failure> {
+    submitted::response(ending, Some(1))
 }
 
 impl Reply {
@@ -99,3 +118,5 @@ fn magic<'de, D: Deserializer<'de>>(deserializer: D) -> Result<[u8; 2], D::Error
 
 /// Variant 16,383 of an enum, so that other state machines cannot decode a service's log.
 const MAGIC: [u8; 2] = [0xff, 0x7f];
+/// The most that an envelope adds to a command.
+const ENVELOPE_BYTES: usize = 16;

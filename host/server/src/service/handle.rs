@@ -5,11 +5,13 @@ use std::{fmt, io};
 
 use coracle::Status;
 
-use super::envelope::{Envelope, Reply, wrap};
+use super::envelope::{self, Reply, wrap};
 use super::{Replica, Service};
 use crate::failure::Failure;
 use crate::handle::leadership::Leadership;
 use crate::handle::pending::Pending;
+use crate::handle::request::Done;
+use crate::handle::submission::{Kind, Submission};
 use crate::handle::view::View;
 use crate::handle::{End, Handle};
 
@@ -31,10 +33,9 @@ impl<S: Service> ServiceHandle<S> {
     /// Applies a command once on every member, and returns the response. It works on any member, and
     /// commands take effect in the order of these calls.
     pub fn command(&self, command: S::Command) -> Pending<S::Response> {
-        match wrap::<S, _>(&command, |envelope| submit(&self.handle, envelope)) {
-            Ok(pending) => pending.map(|reply| reply?.response::<S>()),
-            Err(failure) => Pending::ready(Err(failure)),
-        }
+        let (pending, done) = envelope::pending::<S>(Some(self.handle.thread()));
+        submit(&self.handle, wrap::<S>(&command), done);
+        pending
     }
 
     /// Finds out what became of a command whose outcome is unknown. See [`Handle::retry`].
@@ -188,8 +189,8 @@ impl<S: Service> fmt::Debug for ServiceHandle<S> {
 }
 
 /// The part of a command that is compiled once.
-fn submit(handle: &Handle<Replica>, envelope: &Envelope<'_>) -> Pending<Reply> {
-    handle.begin_command(envelope)
+fn submit(handle: &Handle<Replica>, envelope: Result<Vec<u8>, Failure>, done: Done) {
+    handle.start(envelope.map(|bytes| Submission::of(Kind::Ordered, bytes)), done);
 }
 
 fn retry(handle: &Handle<Replica>, failure: &Failure) -> Pending<Reply> {

@@ -1,22 +1,21 @@
 //! Clients of a service in processes that are not members.
 
 use std::marker::PhantomData;
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 
 use super::Service;
-use super::envelope::{Reply, wrap};
+use super::envelope::{self, Reply, wrap};
 use crate::addressing::{list, look_up_servers};
 use crate::failure::Failure;
-use crate::guards::probe::append;
+use crate::guards::fault::caught;
 use crate::handle::pending::Pending;
-use crate::handle::request::Ending;
+use crate::handle::request::{Done, Ending};
 use crate::handle::submission::{Kind, Submission};
-use crate::handle::submitted;
 use crate::keys::keyring::Keyring;
-use crate::session::{Job, Session};
+use crate::session::{Jobs, Session};
 
 /// A client of a [`Service`], for a process that is not a member.
 ///
@@ -29,17 +28,15 @@ pub struct Remote<S: Service> {
 
 /// The thread that has a remote's session. It ends with the last clone.
 struct SessionThread {
-    jobs: Sender<Job>,
-    /// It is dropped after the sender, which ends the thread.
-    _farewell: Farewell,
+    jobs: Arc<Jobs>,
+    ended: Mutex<Receiver<()>>,
 }
 
 /// Gives the thread a moment to close its session, since the process may be about to exit.
-struct Farewell(Mutex<Receiver<()>>);
-
-impl Drop for Farewell {
+impl Drop for SessionThread {
     fn drop(&mut self) {
-        if let Ok(ended) = self.0.get_mut() {
+        self.jobs.close();
+        if let Ok(ended) = self.ended.get_mut() {
             let _or_busy = ended.recv_timeout(FAREWELL);
         }
     }
@@ -76,16 +73,17 @@ impl<S: Service> Remote<S> {
 
     /// Applies a command once on every member, and returns the response.
     pub fn command(&self, command: S::Command) -> Pending<S::Response> {
-        let bytes = wrap::<S, _>(&command, |envelope| append(Vec::new(), envelope));
-        let submission = bytes.map(|bytes| Submission::of(Kind::Ordered, bytes));
-        self.thread.submit(submission).map(|reply| reply?.response::<S>())
+        let (pending, done) = envelope::pending::<S>(None);
+        self.thread.submit(wrap::<S>(&command).map(|it| Submission::of(Kind::Ordered, it)), done);
+        pending
     }
 
     /// Finds out what became of a command whose outcome is unknown. See
     /// [`Handle::retry`](crate::Handle::retry).
     pub fn retry(&self, failure: &Failure) -> Pending<S::Response> {
-        let (first, pending) = (failure.clone(), self.thread.submit(Submission::retry(failure)));
-        pending.map(move |reply| reply.map_err(|failure| failure.of_retry(&first))?.response::<S>())
+        let (first, (pending, done)) = (failure.clone(), envelope::pending::<S>(None));
+        self.thread.submit(Submission::retry(failure), done);
+        pending.map(move |outcome| outcome.map_err(|failure| failure.of_retry(&first)))
     }
 }
 
@@ -102,27 +100,33 @@ fn open(members: &str, keys: Option<&Keyring>) -> io::Result<Session> {
 
 impl SessionThread {
     fn spawn(session: Session) -> io::Result<Self> {
-        let (jobs, queue) = channel::<Job>();
-        let thread = thread::Builder::new().name("remote".to_owned());
-        let (running, ended) = channel();
-        thread.spawn(move || {
-            session.serve(&queue);
+        let (jobs, (running, ended)) = (Arc::<Jobs>::default(), channel());
+        let queue = Arc::clone(&jobs);
+        thread::Builder::new().name("remote".to_owned()).spawn(move || {
+            if caught(|| session.serve(&queue)).is_err() {
+                let mut left = Vec::new();
+                queue.close();
+                queue.take(&mut left);
+                left.into_iter().for_each(|(_, done, _)| refuse(done));
+            }
             drop(running);
         })?;
-        Ok(Self { jobs, _farewell: Farewell(Mutex::new(ended)) })
+        Ok(Self { jobs, ended: Mutex::new(ended) })
     }
 
-    fn submit(&self, submission: Result<Submission, Failure>) -> Pending<Reply> {
-        let (promise, pending) = Pending::new(Failure::Unknown);
-        let done = |ending: Ending<'_>| promise.keep(submitted::response(ending, Some(1)));
-        let panicked = |_| Failure::refused("the client has panicked");
-        match submission
-            .and_then(|it| self.jobs.send((it, Box::new(done), Instant::now())).map_err(panicked))
-        {
-            Ok(()) => pending,
-            Err(failure) => Pending::ready(Err(failure)),
+    fn submit(&self, submission: Result<Submission, Failure>, done: Done) {
+        match submission {
+            Ok(submission) => {
+                let unsent = self.jobs.push((submission, done, Instant::now()));
+                unsent.into_iter().for_each(|(_, done, _)| refuse(done));
+            }
+            Err(failure) => done(Ending::Failed(failure, None)),
         }
     }
+}
+
+fn refuse(done: Done) {
+    done(Ending::Failed(Failure::refused("the client has panicked"), None));
 }
 
 impl Session {
@@ -132,7 +136,7 @@ impl Session {
     /// # Errors
     /// If the command was refused, or its outcome is unknown.
     pub fn submit<S: Service>(&mut self, command: &S::Command) -> Result<S::Response, Failure> {
-        let bytes = wrap::<S, _>(command, |envelope| append(Vec::new(), envelope))?;
+        let bytes = wrap::<S>(command)?;
         // An unnamed cluster would not answer at all.
         self.check_name()?;
         let (_, reply): (_, Reply) = self.change(bytes)?;

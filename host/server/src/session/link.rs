@@ -41,7 +41,7 @@ pub enum Received<'a> {
     /// Part of a handshake, or a datagram that cannot be opened.
     Other(SocketAddr),
     Timeout,
-    /// The wait ended early, usually for a refusal.
+    /// The wait ended early, usually for a refusal or a waker.
     Error,
 }
 
@@ -138,6 +138,16 @@ impl Link {
 
     pub fn receive(&mut self, timeout: Duration) -> Received<'_> {
         let received = self.transport.receive(&mut self.incoming, timeout.max(MIN_WAIT));
+        self.accept(received)
+    }
+
+    /// Like [`receive`](Self::receive), for what has already arrived.
+    pub fn try_receive(&mut self) -> Received<'_> {
+        let received = self.transport.try_receive(&mut self.incoming);
+        self.accept(received)
+    }
+
+    fn accept(&mut self, received: io::Result<(usize, SocketAddr)>) -> Received<'_> {
         match received {
             Ok((length, from)) => {
                 let now = self.ticks();
@@ -151,6 +161,7 @@ impl Link {
                 datagram.map_or(Received::Other(from), |it| Received::Datagram(from, it, now))
             }
             Err(error) if is_timeout(&error) => Received::Timeout,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => Received::Error,
             Err(error) => {
                 debug!("receiving: {error}");
                 Received::Error

@@ -4,7 +4,7 @@
 //! tells why there is none.
 
 use std::net::SocketAddr;
-use std::sync::mpsc::Receiver;
+use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use coracle::internal::message::Answer;
@@ -14,18 +14,14 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
 use super::Session;
+use super::jobs::Jobs;
 use super::link::{PACE, Received};
 use crate::addressing::loopback;
 use crate::failure::{Failure, Reason, Why, ended, formed_anew, not_started};
-use crate::handle::request::Done;
-use crate::handle::submission::Submission;
-use crate::member::Commands;
+use crate::member::{Commands, Outgoing};
 use crate::platform::ticks;
-use crate::stream::Replies;
+use crate::stream::{Replies, backed_off};
 use crate::transfer::Echo;
-
-/// A command, and when it was called for.
-pub type Job = (Submission, Done, Instant);
 
 /// The server that takes the commands: the leader, or a member that forwards them.
 struct Target {
@@ -33,28 +29,39 @@ struct Target {
     /// It is looked for again after this much silence.
     patience: Ticks,
     heard_at: Ticks,
+    /// Ends a wait on the socket that reaches it.
+    waker: Option<Waker>,
+}
+
+/// When to ask again whether the cluster has switched to wide sessions.
+struct Switch {
+    ask_at: Ticks,
+    attempts: u32,
 }
 
 impl Session {
     /// Runs jobs until all have ended and no more can come.
-    pub(crate) fn serve(mut self, jobs: &Receiver<Job>) {
+    pub(crate) fn serve(mut self, jobs: &Jobs) {
         let random = ChaCha8Rng::from_rng(&mut self.link.random);
         let mut commands = Commands::new(loopback(0), ticks(self.limits.write), random);
         let (mut target, mut min_search): (Option<Target>, _) = (None, MIN_SEARCH);
-        loop {
-            let first = if commands.is_idle() { jobs.recv().ok() } else { None };
-            if first.is_none() && commands.is_idle() {
-                break;
-            }
-            let now = self.link.ticks();
+        let (mut new, mut switch) = (Vec::new(), Switch { ask_at: Ticks(0), attempts: 0 });
+        while !commands.is_idle() || jobs.wait() {
+            jobs.take(&mut new);
+            let (now, instant) = (self.link.ticks(), Instant::now());
             commands.tell_time(now);
-            for (submission, done, called_at) in first.into_iter().chain(jobs.try_iter()) {
-                commands.add(submission, done, now.since(ticks(called_at.elapsed())));
+            for (submission, done, called_at) in new.drain(..) {
+                commands.add(submission, done, now.since(ticks(instant - called_at)));
+            }
+            if let Some(target) = target.as_ref().filter(|_| commands.lacks_lanes())
+                && self.has_switched(&mut switch, target)
+            {
+                commands.doubt();
             }
             target.take_if(|it| commands.wants_session() || now.since(it.heard_at) > it.patience);
             match &mut target {
                 Some(current) => {
-                    if !self.exchange(&mut commands, current) {
+                    if !self.exchange(&mut commands, current, jobs) {
                         target = None;
                     }
                 }
@@ -75,10 +82,25 @@ impl Session {
         }
     }
 
-    /// Sends what is due, and waits briefly for a reply. Returns whether the target is still right.
-    fn exchange(&mut self, commands: &mut Commands, target: &mut Target) -> bool {
+    /// Asks for a status, since checking the session would open another if it has been evicted.
+    fn has_switched(&self, switch: &mut Switch, target: &Target) -> bool {
+        if self.link.ticks() < switch.ask_at {
+            return false;
+        }
+        let statuses = self.statuses_at([target.at], Duration::from_micros(target.patience.0));
+        let pause = backed_off(PACE.0, switch.attempts, MAX_SWITCH_PAUSE);
+        *switch = Switch { ask_at: self.link.ticks().plus(pause), attempts: switch.attempts + 1 };
+        statuses.iter().any(|(_, status)| status.has_wide_sessions)
+    }
+
+    /// Sends what is due, and waits briefly for replies. Returns whether the target is still right.
+    fn exchange(&mut self, commands: &mut Commands, target: &mut Target, jobs: &Jobs) -> bool {
         let epoch = self.heard_in;
-        commands.poll(&|of, _| of != epoch, &mut |request| self.link.send_held(target.at, request));
+        commands.poll(&|of, _| of != epoch, &mut |request| {
+            if let Outgoing::Datagram(datagram) = request {
+                self.link.send_held(target.at, datagram);
+            }
+        });
         if commands.is_idle() {
             // The members can only have changed if the log has, which is not known here.
             let (index, deadline) = (Index(target.heard_at.0), self.now() + self.limits.status);
@@ -86,15 +108,32 @@ impl Session {
             return true;
         }
         let wait = commands.deadline().unwrap_or(Ticks::NEVER).since(self.link.ticks());
-        match self.link.receive(Duration::from_micros(wait.0).min(POLL_INTERVAL)) {
-            Received::Datagram(from, datagram, now) if from == target.at => {
-                target.heard_at = now;
-                commands.tell_time(now);
-                deliver(commands, from, datagram)
+        let mut may_wait =
+            target.waker.as_ref().is_none_or(|it| wait > Ticks(0) && jobs.listen(it));
+        for count in 0..MAX_AT_ONCE {
+            let received = if std::mem::take(&mut may_wait) {
+                let received = self.link.receive(Duration::from_micros(wait.0).min(POLL_INTERVAL));
+                jobs.stop_listening();
+                received
+            } else {
+                self.link.try_receive()
+            };
+            match received {
+                Received::Datagram(from, datagram, now) if from == target.at => {
+                    target.heard_at = now;
+                    if count == 0 {
+                        commands.tell_time(now);
+                    }
+                    if !deliver(commands, from, datagram) {
+                        return false;
+                    }
+                }
+                Received::Datagram(..) | Received::Other(_) => {}
+                Received::Timeout => break,
+                Received::Error => return self.link.transport.next_refusal() != Some(target.at),
             }
-            Received::Datagram(..) | Received::Other(_) | Received::Timeout => true,
-            Received::Error => self.link.transport.next_refusal() != Some(target.at),
         }
+        true
     }
 
     /// Opens or checks the session. If that fails, so do the commands whose time is up.
@@ -126,7 +165,8 @@ impl Session {
         commands.limit(if grant.is_some() { MAX_IN_FLIGHT } else { 0 });
         commands.follow(self.answered_by, false);
         let patience = now.since(began).times(4).clamp(PACE.1, MAX_PATIENCE);
-        Some(Target { at: self.answered_at?, patience, heard_at: now })
+        let waker = self.link.transport.waker();
+        Some(Target { at: self.answered_at?, patience, heard_at: now, waker })
     }
 
     fn open_wide(&mut self, limit: Duration) -> Result<(), Failure> {
@@ -153,10 +193,13 @@ fn deliver(commands: &mut Commands, from: SocketAddr, datagram: &[u8]) -> bool {
     !matches!(answer, Answer::NotLeader(_))
 }
 
-/// The thread cannot wait for its socket and for new commands at once.
+/// The longest wait, for transports without a waker.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// The datagrams that are received before new commands get their turn.
+const MAX_AT_ONCE: usize = 64;
 /// A shorter search could not tell why it has failed.
 const MIN_SEARCH: Duration = Duration::from_millis(500);
 /// Many remotes share the leader's pending requests, and the lanes that every member keeps.
 const MAX_IN_FLIGHT: usize = 256;
 const MAX_PATIENCE: Ticks = Ticks(1_000_000);
+const MAX_SWITCH_PAUSE: Ticks = Ticks(5_000_000);

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::task::Waker;
 use std::time::Duration;
 
 /// The socket, clock and randomness of a [`Session`](crate::Session).
@@ -32,6 +33,20 @@ pub trait Transport: Send + Sync + UnwindSafe + RefUnwindSafe {
     /// [`io::ErrorKind::TimedOut`] or [`io::ErrorKind::WouldBlock`] after `timeout`. Any other
     /// error ends the wait early, as for a [refusal](Self::next_refusal).
     fn receive(&mut self, buffer: &mut [u8], timeout: Duration) -> io::Result<(usize, SocketAddr)>;
+
+    /// Like [`receive`](Self::receive), but does not wait. A transport need not support that.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::WouldBlock`] if no datagram is at hand.
+    fn try_receive(&mut self, _buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        Err(io::ErrorKind::WouldBlock.into())
+    }
+
+    /// Returns a waker with which another thread ends a wait early. Without one, a
+    /// [`Remote`](crate::Remote) that waits for replies looks for new commands every millisecond.
+    fn waker(&self) -> Option<Waker> {
+        None
+    }
 
     /// Returns the destination of the next datagram that was reported as undeliverable.
     fn next_refusal(&mut self) -> Option<SocketAddr> {

@@ -1,7 +1,9 @@
 //! The default transport: a blocking UDP socket and the system's clock.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::task::{Wake, Waker};
 use std::time::Duration;
 
 use log::debug;
@@ -14,6 +16,10 @@ use crate::shell::socket::allow_fragments;
 pub struct Udp {
     socket: UdpSocket,
     source: IpAddr,
+    /// Where the socket reaches itself.
+    own: SocketAddr,
+    /// The socket's timeout for receiving.
+    timeout: Option<Duration>,
     /// IPv4 destinations of an IPv6 socket, which reports them in mapped form.
     mapped: Vec<SocketAddr>,
 }
@@ -28,7 +34,10 @@ impl Udp {
         let socket = UdpSocket::bind((source, 0))?;
         refusals::heed(&socket);
         allow_fragments(&socket)?;
-        Ok(Self { socket, source, mapped: Vec::new() })
+        let loopback: IpAddr =
+            if source.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
+        let own = SocketAddr::new(loopback, socket.local_addr()?.port());
+        Ok(Self { socket, source, own, timeout: None, mapped: Vec::new() })
     }
 
     fn try_send(&mut self, mut to: SocketAddr, datagram: &[u8]) -> io::Result<usize> {
@@ -44,11 +53,16 @@ impl Udp {
         }
         match self.socket.send_to(datagram, to) {
             // The error is about an earlier datagram, and this one was not sent.
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
                 self.socket.send_to(datagram, to)
             }
             sent => sent,
         }
+    }
+
+    /// Tells a [`Bell`] from a datagram.
+    fn accept(&self, (length, from): (usize, SocketAddr)) -> io::Result<(usize, SocketAddr)> {
+        (from != self.own).then(|| (length, self.unmap(from))).ok_or(ErrorKind::Interrupted.into())
     }
 
     /// Restores the form in which the session knows an address.
@@ -81,9 +95,23 @@ impl Transport for Udp {
     }
 
     fn receive(&mut self, buffer: &mut [u8], timeout: Duration) -> io::Result<(usize, SocketAddr)> {
-        self.socket.set_read_timeout(Some(timeout))?;
-        let (length, from) = self.socket.recv_from(buffer)?;
-        Ok((length, self.unmap(from)))
+        if self.timeout != Some(timeout) {
+            self.socket.set_read_timeout(Some(timeout))?;
+            self.timeout = Some(timeout);
+        }
+        self.accept(self.socket.recv_from(buffer)?)
+    }
+
+    #[cfg(unix)]
+    fn try_receive(&mut self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        use rustix::net::{RecvFlags, recvfrom};
+
+        let (length, _, from) = recvfrom(&self.socket, buffer, RecvFlags::DONTWAIT)?;
+        self.accept((length, from.ok_or(ErrorKind::InvalidData)?.try_into()?))
+    }
+
+    fn waker(&self) -> Option<Waker> {
+        Some(Arc::new(Bell { socket: self.socket.try_clone().ok()?, own: self.own }).into())
     }
 
     fn next_refusal(&mut self) -> Option<SocketAddr> {
@@ -92,6 +120,24 @@ impl Transport for Udp {
 
     fn open(&self) -> io::Result<Box<dyn Transport>> {
         Ok(Box::new(Self::bind(self.source)?))
+    }
+}
+
+/// Ends a wait with an empty datagram from the socket to itself.
+struct Bell {
+    socket: UdpSocket,
+    own: SocketAddr,
+}
+
+impl Wake for Bell {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        if let Err(error) = self.socket.send_to(&[], self.own) {
+            debug!("a session cannot be woken: {error}");
+        }
     }
 }
 
@@ -120,12 +166,12 @@ mod tests {
 
     #[test]
     fn one_socket_reaches_both_families_and_reports_addresses_as_they_were_given() {
-        let old = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let mut udp = Udp::reaching([old.local_addr().unwrap().ip()].into_iter()).unwrap();
+        let ipv4 = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let mut udp = Udp::reaching([ipv4.local_addr().unwrap().ip()].into_iter()).unwrap();
         assert!(udp.source.is_loopback());
         // Some containers have no IPv6.
-        let new = UdpSocket::bind("[::1]:0").ok();
-        for server in [Some(&old), new.as_ref(), Some(&old)].into_iter().flatten() {
+        let ipv6 = UdpSocket::bind("[::1]:0").ok();
+        for server in [Some(&ipv4), ipv6.as_ref(), Some(&ipv4)].into_iter().flatten() {
             let (address, mut buffer) = (server.local_addr().unwrap(), [0; 8]);
             server.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
             udp.send(address, b"ping");
@@ -133,5 +179,27 @@ mod tests {
             server.send_to(b"pong!", from).unwrap();
             assert_eq!(udp.receive(&mut buffer, Duration::from_secs(30)).unwrap(), (5, address));
         }
+    }
+
+    #[test]
+    fn a_socket_for_both_families_learns_of_a_closed_ipv4_port() {
+        let Ok(mut udp) = Udp::bind(Ipv6Addr::UNSPECIFIED.into()) else { return };
+        // A connected socket refuses other senders, and keeps the port from being reused.
+        let closed = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let address = closed.local_addr().unwrap();
+        closed.connect(address).unwrap();
+        udp.send(address, b"ping");
+        let error = udp.receive(&mut [0; 8], Duration::from_secs(30)).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
+        assert_eq!(udp.next_refusal(), Some(address));
+    }
+
+    #[test]
+    fn a_waker_ends_a_wait_and_is_no_datagram() {
+        let mut udp = Udp::bind(Ipv4Addr::UNSPECIFIED.into()).unwrap();
+        assert_eq!(udp.try_receive(&mut [0; 8]).unwrap_err().kind(), ErrorKind::WouldBlock);
+        udp.waker().unwrap().wake();
+        let error = udp.receive(&mut [0; 8], Duration::from_secs(30)).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Interrupted);
     }
 }

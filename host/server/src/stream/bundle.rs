@@ -1,15 +1,14 @@
 //! The datagrams of a stream. They travel like the steps of a [transfer](crate::transfer).
 
-use coracle::internal::message::{Answer, Message, Request, Want};
-use coracle::internal::wire::{self, ClientRoute, Header, Route};
+use coracle::internal::message::{Answer, Request, Want};
+use coracle::internal::wire::{ClientRoute, Header, Route};
 use coracle::internal::{Grant, lane_client, lane_of};
-use coracle::{ClientId, ClientRequest, SessionId};
+use coracle::{ClientId, ClientRequest, ClusterId, SessionId};
 use serde::{Deserialize, Serialize};
 
-use crate::datagram::seal::FastChecksum;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::CLUSTER;
-use crate::transfer::{CommandId, Echo, Extension, FULL_BYTES, Step, TransferReply};
+use crate::transfer::{CommandId, Echo, FULL_BYTES, STEP_BYTES, Step, TransferReply};
 
 /// A bundle that is being filled.
 pub struct Bundle {
@@ -23,13 +22,13 @@ pub struct Bundle {
 /// One command in a bundle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item<'a> {
-    sequence: u64,
-    /// The number and the length of the request that it stands for.
-    number: u64,
-    length: u16,
-    after: Option<CommandId>,
+    pub sequence: u64,
+    /// The number of the request that it stands for, and how long the reply may be.
+    pub number: u64,
+    pub reply_bytes: u16,
+    pub after: Option<CommandId>,
     #[serde(serialize_with = "as_bytes")]
-    command: &'a [u8],
+    pub command: &'a [u8],
 }
 
 /// Which bundles have arrived.
@@ -73,18 +72,22 @@ impl Bundle {
 
     /// Whether it holds commands, and another of their mean size would fit.
     pub fn has_room(&self) -> bool {
-        let mean = (self.charge - BUNDLE_CHARGE).checked_div(self.count.into());
-        mean.is_some_and(|mean| self.charge + mean <= FULL_BYTES)
+        let mean = |total: usize| total.checked_div(self.count.into());
+        let means = mean(self.charge - BUNDLE_CHARGE).zip(mean(self.items.len()));
+        means.is_some_and(|(charge, bytes)| self.has_room_for(charge, bytes))
     }
 
-    pub fn fits(&self, item: &Item<'_>) -> bool {
-        self.is_empty() || self.charge + item.charge() <= FULL_BYTES
+    pub const fn fits(&self, item: &Item<'_>) -> bool {
+        self.is_empty() || self.has_room_for(item.charge(), item.command.len())
     }
 
-    pub fn push(&mut self, item: &Item<'_>) -> Option<()> {
-        postcard::to_extend(item, &mut self.items).ok()?;
+    const fn has_room_for(&self, charge: usize, bytes: usize) -> bool {
+        self.charge + charge <= FULL_BYTES && self.items.len() + bytes <= ITEMS_BYTES
+    }
+
+    pub fn push(&mut self, item: &Item<'_>) {
+        let _appending_cannot_fail = postcard::to_extend(item, &mut self.items);
         (self.count, self.charge) = (self.count + 1, self.charge + item.charge());
-        Some(())
     }
 
     /// Writes the datagram and empties the bundle, unless it is empty.
@@ -102,24 +105,21 @@ impl Bundle {
 }
 
 impl<'a> Item<'a> {
-    /// The command in a client's request. One that is padded for a long reply needs a whole datagram.
-    pub fn read(datagram: &'a [u8]) -> Option<Self> {
-        let length = u16::try_from(datagram.len()).ok().filter(|it| *it <= MAX_REQUEST_BYTES)?;
-        let (Header { number, .. }, Message::Request(request)) =
-            wire::decode(datagram, &FastChecksum).ok()?
-        else {
-            return None;
-        };
-        let Want::Command { sequence, command, .. } = request.want else { return None };
-        let after = match Extension::read(&request) {
-            Extension::Hints { after } => after,
-            Extension::None | Extension::Step(..) => None,
-        };
-        Some(Self { sequence, number, length, after, command })
+    /// The request that it stands for in this session.
+    pub fn request(&self, grant: Grant, cluster: ClusterId) -> ClientRequest<'a> {
+        let Self { sequence, number, reply_bytes, command, .. } = *self;
+        let client = lane_client(grant.client, lane_of(sequence));
+        let want = Want::Command { session: grant.session, sequence, command };
+        ClientRequest {
+            route: ClientRoute { cluster, epoch: grant.epoch, client },
+            number,
+            request: Request { want, padding: &[] },
+            length: reply_bytes.into(),
+        }
     }
 
-    fn charge(&self) -> usize {
-        usize::from(self.length) + ITEM_CHARGE
+    const fn charge(&self) -> usize {
+        self.reply_bytes as usize + ITEM_CHARGE
     }
 }
 
@@ -173,21 +173,14 @@ impl<'a> Iterator for Requests<'a> {
         self.count = self.count.checked_sub(1)?;
         let item: Item<'a>;
         (item, self.items) = postcard::take_from_bytes(self.items).ok()?;
-        let Item { sequence, number, length, after, command } = item;
-        let is_first = self.charge == BUNDLE_CHARGE && length <= MAX_REQUEST_BYTES;
+        let is_first = self.charge == BUNDLE_CHARGE && item.reply_bytes <= MAX_REPLY_BYTES;
         self.charge += item.charge();
         if self.charge > self.length && !(is_first && self.length >= FULL_BYTES) {
             return None;
         }
-        let client = lane_client(owner(self.route.client), lane_of(sequence));
-        let want = Want::Command { session: self.session, sequence, command };
-        let request = ClientRequest {
-            route: ClientRoute { client, ..self.route },
-            number,
-            request: Request { want, padding: &[] },
-            length: length.into(),
-        };
-        Some((request, after))
+        let ClientRoute { cluster, epoch, client } = self.route;
+        let grant = Grant { client: owner(client), epoch, session: self.session };
+        Some((item.request(grant, cluster), item.after))
     }
 }
 
@@ -247,7 +240,9 @@ fn as_bytes<S: serde::Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, 
 /// What a receipt costs, and what a reply may cost more in a bundle than by itself.
 const BUNDLE_CHARGE: usize = 80;
 const ITEM_CHARGE: usize = 24;
-/// A longer request, or its reply, may not fit a bundle.
-const MAX_REQUEST_BYTES: u16 = DATAGRAM_BYTES - 64;
+/// A longer reply may not fit a bundle.
+pub const MAX_REPLY_BYTES: u16 = DATAGRAM_BYTES - 64;
+/// The room for items, less the longest fields of the step and of the last item.
+const ITEMS_BYTES: usize = STEP_BYTES - 13 - 44;
 /// The room for replies in one datagram.
 pub const REPLIES_BYTES: usize = DATAGRAM_BYTES as usize - 80;

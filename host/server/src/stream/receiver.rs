@@ -83,17 +83,19 @@ impl Streams {
         let is_awaited = *word & bit != 0;
         *word &= !bit;
         let Some((echo, answer)) = Echo::read(reply).filter(|_| is_awaited) else { return false };
-        let mut item = Vec::new();
-        Replies::append(&mut item, lane, echo.number, answer);
-        if item.len() > REPLIES_BYTES || TransferReply::read(&answer).is_some() {
+        let before = peer.replies.len();
+        Replies::append(&mut peer.replies, lane, echo.number, answer);
+        if peer.replies.len() - before > REPLIES_BYTES || TransferReply::read(&answer).is_some() {
+            peer.replies.truncate(before);
             return false;
         }
-        let is_full = peer.replies.len() + item.len() > REPLIES_BYTES;
+        let is_full = peer.replies.len() > REPLIES_BYTES;
         if peer.is_due && (is_full || peer.echo.route.epoch != echo.route.epoch) {
+            let item = peer.replies.split_off(before);
             peer.flush(send);
+            peer.replies.extend(item);
         }
         peer.echo.route.epoch = echo.route.epoch;
-        peer.replies.extend(item);
         if !std::mem::replace(&mut peer.is_due, true) {
             self.due.push(peer.echo.route.client);
         }

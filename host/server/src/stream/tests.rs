@@ -1,4 +1,4 @@
-use coracle::internal::message::{Answer, Message, Request, Want};
+use coracle::internal::message::{Answer, Message, Want};
 use coracle::internal::wire::{self, ClientRoute, Header, Route};
 use coracle::internal::{LANES, lane_client};
 use coracle::{ClientId, ClientRequest, EntryId, Epoch, Index, NodeId, SessionId, Term};
@@ -11,24 +11,17 @@ use crate::transfer::{Echo, Extension, Step};
 
 const GRANT: Grant = Grant { client: ClientId(77), epoch: Epoch(5), session: SessionId(3) };
 
-/// The request of a lane, padded to about 140 bytes as a client does.
-fn request(lane: u16, command_bytes: usize) -> Vec<u8> {
-    let client = lane_client(GRANT.client, lane);
-    let route = Route::Client(ClientRoute { cluster: CLUSTER, epoch: GRANT.epoch, client });
-    let (sequence, command) = (u64::from(LANES + lane), &vec![7; command_bytes]);
-    let want = Want::Command { session: GRANT.session, sequence, command };
-    let padding = &vec![0; 88_usize.saturating_sub(command_bytes)];
-    let (message, mut buffer) = (Message::Request(Request { want, padding }), vec![0; 1200]);
-    let length = wire::encode(&Header { number: 9, route }, &message, &FastChecksum, &mut buffer);
-    buffer.truncate(length.unwrap());
-    buffer
+/// The first command of a lane, which pays for a reply of 140 bytes.
+fn item(lane: u16, command: &[u8]) -> Item<'_> {
+    let (sequence, after) = (u64::from(LANES + lane), Some((SessionId(u64::MAX), u64::MAX)));
+    Item { sequence, number: 9, reply_bytes: 140, after, command }
 }
 
-/// Pushes the requests of these lanes, and returns their marks and the bundles.
+/// Pushes the commands of these lanes, and returns their marks and the bundles.
 fn send(stream: &mut Stream, lanes: u16, command_bytes: usize) -> (Vec<Mark>, Vec<Vec<u8>>) {
     let mut bundles = Vec::new();
     let keep = &mut |bundle: &[u8]| bundles.push(bundle.to_vec());
-    let push = |lane| stream.push(&request(lane, command_bytes), 0, Ticks(0), keep).unwrap();
+    let push = |lane| stream.push(&item(lane, &vec![7; command_bytes]), 0, Ticks(0), keep);
     let marks = (0..lanes).map(push).collect();
     stream.flush(Ticks(0), keep);
     (marks, bundles)
@@ -56,22 +49,19 @@ fn receipt(numbers: &[u64]) -> Receipt {
 }
 
 #[test]
-fn commands_of_every_size_arrive_as_their_clients_wrote_them() {
+fn commands_of_every_size_arrive_as_the_requests_of_their_lanes() {
     for bytes in 0..=1055 {
         let (_, bundles) = send(&mut Stream::new(GRANT), 14, bytes);
         assert!(bytes > 88 || bundles.len() <= 3, "{bytes} bytes");
         let arrived: Vec<_> = bundles.iter().flat_map(|it| unpack(it, it.len()).1).collect();
         assert_eq!(arrived.len(), 14, "{bytes} bytes");
         for (lane, arrived) in (0..).zip(arrived) {
-            let sent = request(lane, bytes);
-            let Ok((header, Message::Request(request))) = wire::decode(&sent, &FastChecksum) else {
-                panic!("no request");
-            };
-            assert_eq!(
-                Header { number: arrived.number, route: Route::Client(arrived.route) },
-                header
-            );
-            assert_eq!((arrived.request.want, arrived.length), (request.want, sent.len()));
+            let client = lane_client(GRANT.client, lane);
+            let route = ClientRoute { cluster: CLUSTER, epoch: GRANT.epoch, client };
+            let (sequence, command) = (u64::from(LANES + lane), &vec![7; bytes]);
+            let want = Want::Command { session: GRANT.session, sequence, command };
+            assert_eq!((arrived.route, arrived.number), (route, 9));
+            assert_eq!((arrived.request.want, arrived.length), (want, 140));
         }
     }
 }
@@ -129,7 +119,7 @@ fn only_a_lost_bundle_and_the_oldest_unanswered_command_are_repeated() {
     stream.clear_lost();
     stream.on_answered(marks[3], Ticks(2000));
     assert_eq!(due(&stream)[2..], [RETRY.0, RETRY.0, never]);
-    stream.restart();
+    stream.restart(Ticks(2000));
     assert_eq!(due(&stream), [Ticks(0); 5]);
 }
 
@@ -147,4 +137,18 @@ fn silence_repeats_one_bundle_at_growing_intervals() {
     }
     assert_eq!(times, [20, 60, 140, 300]);
     assert!(stream.may_send());
+}
+
+#[test]
+fn commands_pay_for_the_longest_recent_response_that_fits_a_bundle() {
+    let mut stream = Stream::new(GRANT);
+    let mut answer = |count, bytes| {
+        (0..count).for_each(|_| stream.on_response(bytes));
+        (stream.reply_bytes(0), stream.expects_long_response())
+    };
+    assert_eq!(answer(0, 0), (Some(136), false));
+    assert_eq!(answer(1, 1064), (Some(1136), false));
+    assert_eq!(answer(100, 2), (Some(74), false));
+    assert_eq!(answer(1, 1065), (Some(74), true));
+    assert_eq!([1136, 1137].map(|bytes| stream.reply_bytes(bytes)), [Some(1136), None]);
 }

@@ -148,11 +148,6 @@ impl LongClient {
         self.transfer.upload = Some(Upload::exposed(command));
     }
 
-    /// Whether its request exceeds a datagram.
-    pub fn is_long(&self) -> bool {
-        self.transfer.upload.is_some()
-    }
-
     /// The bytes of the cancelled command, if it is long.
     pub fn long_command(&self) -> Option<&[u8]> {
         self.client.ticket().and(self.transfer.upload.as_ref()).map(Upload::bytes)
@@ -510,7 +505,7 @@ fn saturate(value: usize) -> u32 {
 }
 
 /// No entry holds a longer command. One of this length fits a datagram together with its hints.
-const MAX_SINGLE_COMMAND: usize = 1055;
+pub const MAX_SINGLE_COMMAND: usize = 1055;
 const BRIEF_BYTES: usize = 16;
 /// With the header, route and seal, the longest numbers, and a byte by which the padding's length
 /// may shrink.

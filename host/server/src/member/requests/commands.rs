@@ -6,14 +6,16 @@
 
 mod exchange;
 mod lanes;
+mod replies;
 mod running;
+mod streamed;
 mod window;
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use coracle::internal::{ClientInternals, Grant};
+use coracle::internal::{ClientInternals, Grant, Lane};
 use coracle::{ClientId, Epoch, NodeId, SessionId, Ticket, Ticks};
 use rand_chacha::ChaCha8Rng;
 
@@ -25,11 +27,14 @@ use crate::handle::request::{Done, Ending};
 use crate::handle::submission::{Kind, Submission};
 use crate::limits::SHORT_BYTES;
 use crate::platform::{forked_client, ticks};
-use crate::stream::Stream;
+use crate::stream::{SHORT_RESPONSE_BYTES, Stream};
 use crate::text::token;
-use crate::transfer::LongClient;
+use crate::transfer::{LongClient, MAX_SINGLE_COMMAND};
+pub use exchange::Outgoing;
+use exchange::Sink;
 use lanes::Lanes;
-use running::{End, Running};
+use running::{Carrier, End, Running};
+use streamed::Streamed;
 use window::Window;
 
 pub struct Commands {
@@ -45,7 +50,9 @@ pub struct Commands {
     moved_at: [Ticks; QUEUES.len()],
     pace: Pace,
     /// The commands in flight, in the order in which they started.
-    running: Vec<Running>,
+    running: VecDeque<Running>,
+    /// None of them times out before this.
+    expires_at: Ticks,
     /// How many of them came from each queue.
     counts: [usize; QUEUES.len()],
     /// Their bytes, as far as they are short. The rest of a long one is paced by its transfer.
@@ -119,7 +126,8 @@ impl Commands {
             progress_at: Ticks(0),
             moved_at: [Ticks(0); _],
             pace: Pace::NEW,
-            running: Vec::new(),
+            running: VecDeque::new(),
+            expires_at: Ticks::NEVER,
             counts: [0; _],
             short_bytes: 0,
             answered: 0,
@@ -165,6 +173,12 @@ impl Commands {
         self.wide.as_ref().map(|wide| wide.grant)
     }
 
+    /// Whether more commands could be in flight in a wide session.
+    pub fn lacks_lanes(&self) -> bool {
+        let queued = self.queues.iter().map(VecDeque::len).sum::<usize>();
+        self.wide.is_none() && self.running.len() + queued > self.window.get()
+    }
+
     /// Whether a command in that session can still be retried.
     pub fn has_parked(&self) -> bool {
         self.wide.as_ref().is_some_and(|wide| wide.lanes.has_parked())
@@ -179,9 +193,7 @@ impl Commands {
     pub fn confirm(&mut self, grant: Option<Grant>) {
         self.is_confirmed = true;
         if grant != self.grant() {
-            for running in &mut self.running {
-                (running.is_streamed, running.mark) = (false, None);
-            }
+            (0..self.running.len()).for_each(|place| self.hand_to_client(place));
             self.idle.clear();
             self.wide = grant.map(|grant| Wide {
                 grant,
@@ -202,9 +214,9 @@ impl Commands {
     }
 
     /// Creates a client without a session.
-    pub fn new_client(&mut self) -> Result<LongClient, Failure> {
+    pub fn new_client(&mut self) -> LongClient {
         let client = forked_client(&[server(self.own)], &mut self.random);
-        client.map(LongClient::new).map_err(|error| Failure::refused(error.to_string()))
+        LongClient::new(client.expect("its options and its one server are valid"))
     }
 
     /// What more the cluster could commit in time.
@@ -229,8 +241,8 @@ impl Commands {
         let (elapsed, leader) = (now.since(self.now), self.leader);
         self.now = now;
         if !self.is_idle() {
-            let unmarked = self.running.iter_mut().filter(|running| running.mark.is_none());
-            unmarked.for_each(|running| running.client.tick(elapsed));
+            let clients = self.running.iter_mut().filter_map(Running::client);
+            clients.for_each(|client| client.tick(elapsed));
             self.give_up(now, &|limit| no_answer(limit, leader));
         }
     }
@@ -241,7 +253,12 @@ impl Commands {
         if (self.leader, self.is_local) != (leader, is_local) {
             (self.leader, self.is_local) = (leader, is_local);
             self.pace.follow(leader, self.now);
-            self.wide.iter_mut().for_each(|wide| wide.stream.restart());
+            self.wide.iter_mut().for_each(|wide| wide.stream.restart(self.now));
+            for running in &mut self.running {
+                if let Carrier::Stream(streamed) = &mut running.carrier {
+                    streamed.resume();
+                }
+            }
         }
     }
 
@@ -255,17 +272,8 @@ impl Commands {
     #[inline(never)]
     pub fn give_up(&mut self, now: Ticks, why: &dyn Fn(Ticks) -> Why) {
         let progress_at = self.progress_at;
-        let mut has_failed = false;
-        for running in &mut self.running {
-            if let Some(caller) =
-                running.caller.as_ref().filter(|it| it.deadline(progress_at) <= now)
-            {
-                running.fail(why(caller.limit));
-                has_failed = true;
-            }
-        }
-        if has_failed {
-            self.remove_ended(0);
+        if self.expires_at <= now {
+            self.fail_running(now, why);
         }
         for (queue, moved_at) in self.queues.iter_mut().zip(self.moved_at) {
             let is_over = |caller: &Caller| caller.deadline(progress_at.max(moved_at)) <= now;
@@ -282,51 +290,72 @@ impl Commands {
         }
     }
 
+    #[cold]
+    fn fail_running(&mut self, now: Ticks, why: &dyn Fn(Ticks) -> Why) {
+        self.expires_at = Ticks::NEVER;
+        for place in 0..self.running.len() {
+            let Some(caller) = &self.running[place].caller else { continue };
+            let (deadline, limit) = (caller.deadline(self.progress_at), caller.limit);
+            if deadline <= now {
+                self.hand_to_client(place);
+                self.running[place].fail(why(limit));
+            } else {
+                self.expires_at = self.expires_at.min(deadline);
+            }
+        }
+        self.remove_ended();
+    }
+
     #[inline(never)]
     pub fn deadline(&self) -> Option<Ticks> {
         if self.next_queue().is_some() {
             return Some(self.now);
         }
-        self.next_request()
-            .into_iter()
-            .chain(self.expires_at())
-            .filter(|at| *at != Ticks::NEVER)
-            .min()
+        let deadline = self.queued_deadlines().fold(self.next_request(), Ticks::min);
+        Some(deadline.min(self.expires_at)).filter(|at| *at != Ticks::NEVER)
     }
 
     /// When the next command times out.
     pub fn expires_at(&self) -> Option<Ticks> {
-        let queued = self.queues.iter().zip(self.moved_at).filter_map(|(queue, moved_at)| {
-            queue.front().map(|(_, caller)| caller.deadline(self.progress_at.max(moved_at)))
-        });
         let callers = self.running.iter().flat_map(|running| &running.caller);
-        callers.map(|caller| caller.deadline(self.progress_at)).chain(queued).min()
+        callers.map(|caller| caller.deadline(self.progress_at)).chain(self.queued_deadlines()).min()
+    }
+
+    fn queued_deadlines(&self) -> impl Iterator<Item = Ticks> {
+        self.queues.iter().zip(self.moved_at).filter_map(|(queue, moved_at)| {
+            queue.front().map(|(_, caller)| caller.deadline(self.progress_at.max(moved_at)))
+        })
     }
 
     /// The long command that one of these clients has offered in the request with this number.
-    pub fn hand_over(&mut self, client: ClientId, number: u64) -> Option<&[u8]> {
-        self.running.iter_mut().find(|it| it.client.id() == client)?.client.hand_over(number)
+    pub fn hand_over(&mut self, id: ClientId, number: u64) -> Option<&[u8]> {
+        let mut clients = self.running.iter_mut().filter_map(Running::client);
+        clients.find(|client| client.id() == id)?.hand_over(number)
     }
 
-    /// Reports the commands that have ended, starts queued ones, and passes on their datagrams.
-    pub fn poll(&mut self, has_ended: HasEnded<'_>, send: &mut dyn FnMut(&[u8])) {
+    /// Reports the commands that have ended, starts queued ones, and passes on their requests.
+    pub fn poll(&mut self, has_ended: HasEnded<'_>, send: Sink<'_>) {
+        // A command in a session that has ended would fail with an unknown outcome.
+        let is_stale = |(client, _): &mut (LongClient, _)| {
+            let session = client.session_epoch().zip(client.command_id());
+            session.is_some_and(|(epoch, (session, _))| has_ended(epoch, session))
+        };
+        self.remove_ended();
         self.repeat_lost();
-        self.poll_running(0, send);
-        let started = self.running.len();
-        while let Some(queue) = self.next_queue() {
-            // A command in a session that has ended would fail with an unknown outcome.
-            let is_stale = |(client, _): &mut (LongClient, _)| {
-                let session = client.session_epoch().zip(client.command_id());
-                session.is_some_and(|(epoch, (session, _))| has_ended(epoch, session))
-            };
-            while self.idle.pop_if(is_stale).is_some() {}
-            if let Some((submission, caller)) = self.queues[queue as usize].pop_front() {
-                self.start(queue, submission, caller);
+        loop {
+            while let Some(queue) = self.next_queue() {
+                while self.idle.pop_if(is_stale).is_some() {}
+                if let Some((submission, caller)) = self.queues[queue as usize].pop_front() {
+                    self.start(queue, submission, caller);
+                }
             }
+            if !self.poll_running(send) {
+                break;
+            }
+            self.remove_ended();
         }
-        self.poll_running(started, send);
         if let Some(Wide { stream, .. }) = &mut self.wide {
-            stream.flush(self.now, send);
+            stream.flush(self.now, &mut |bundle| send(Outgoing::Datagram(bundle)));
         }
     }
 
@@ -355,46 +384,68 @@ impl Commands {
         self.short_bytes < self.pace.window()
     }
 
-    fn start(&mut self, queue: Queue, mut submission: Submission, caller: Caller) {
+    fn start(&mut self, queue: Queue, submission: Submission, caller: Caller) {
         let length = submission.bytes.len();
         let wide = self.wide.as_mut().filter(|_| submission.kind.is_new_command());
         let lane = wide.and_then(|wide| Some((wide.grant, wide.lanes.take()?)));
-        let mut client = match self.take_client(submission.kind, lane.is_some()) {
-            Ok(client) => client,
-            Err(failure) => return (caller.done)(Ending::Failed(failure, None)),
-        };
-        if let Some((grant, lane)) = lane {
-            client.enter_lane(grant, lane);
-        }
-        let mut caller =
-            Some(Caller { since: caller.since.max(self.moved_at[queue as usize]), ..caller });
-        if let Err(failure) = begin(&mut client, &mut submission) {
-            caller
-                .take()
-                .into_iter()
-                .for_each(|it| (it.done)(Ending::Failed(failure.clone(), None)));
-        }
+        let is_streamed = lane.is_some() && self.streams(&submission);
+        let caller = Caller { since: caller.since.max(self.moved_at[queue as usize]), ..caller };
+        self.expires_at = self.expires_at.min(caller.deadline(self.progress_at));
         self.counts[queue as usize] += 1;
         self.short_bytes += length.min(SHORT_BYTES);
-        self.running.push(Running {
-            is_streamed: lane.is_some() && !client.is_long(),
-            client,
+        self.running.push_back(Running {
+            carrier: Carrier::Stream(Streamed::default()),
             submission,
-            caller,
+            caller: Some(caller),
             queue,
             length,
             started_at: self.now,
             lane,
-            mark: None,
-            repeats: 0,
             is_blocked: false,
             end: End::Other,
         });
+        if !is_streamed {
+            self.hand_to_client(self.running.len() - 1);
+        }
     }
 
-    fn take_client(&mut self, kind: Kind, has_lane: bool) -> Result<LongClient, Failure> {
+    /// Whether the stream takes a command that has a lane.
+    fn streams(&self, submission: &Submission) -> bool {
+        let Some(Wide { grant, stream, .. }) = &self.wide else { return false };
+        // A bundle would only add a receipt to a lone command.
+        submission.bytes.len() <= MAX_SINGLE_COMMAND
+            && submission.epoch.is_none_or(|epoch| epoch == grant.epoch)
+            && (self.is_local || !self.is_idle() && !stream.expects_long_response())
+    }
+
+    /// Gives a command to a client, which continues where the stream has left off.
+    fn hand_to_client(&mut self, place: usize) {
+        let running = &self.running[place];
+        let (Carrier::Stream(Streamed { copies, .. }), Some(_)) =
+            (&running.carrier, &running.caller)
+        else {
+            return;
+        };
+        let (copies, mut client) =
+            (*copies, self.take_client(running.submission.kind, running.lane));
+        let running = &mut self.running[place];
+        let begun = begin(&mut client, &mut running.submission);
+        client.count_sent(copies);
+        running.carrier = Carrier::Client(client);
+        match begun {
+            Ok(()) => {}
+            Err(failure) if copies == 0 => {
+                running.finish(End::Other, Ending::Failed(failure, None));
+            }
+            Err(failure) => {
+                running.finish(End::Parked, Ending::Failed(Failure::Unknown(failure.into()), None));
+            }
+        }
+    }
+
+    fn take_client(&mut self, kind: Kind, lane: Option<(Grant, Lane)>) -> LongClient {
         let known = match kind {
-            _ if has_lane => self.spare.pop(),
+            _ if lane.is_some() => self.spare.pop(),
             Kind::Ordered | Kind::Unordered => self.idle.pop().map(|(mut client, since)| {
                 client.tick(self.now.since(since));
                 client
@@ -402,46 +453,65 @@ impl Commands {
             Kind::Renewal => self.renewers.pop(),
             Kind::Ticket => None,
         };
-        known.map_or_else(|| self.new_client(), Ok)
+        let mut client = known.unwrap_or_else(|| self.new_client());
+        lane.into_iter().for_each(|(grant, lane)| client.enter_lane(grant, lane));
+        client
     }
 
-    /// Removes the commands from this place on that have ended, and keeps their clients and lanes.
-    fn remove_ended(&mut self, from: usize) {
-        for mut ended in self.running.extract_if(from.., |running| running.caller.is_none()) {
-            self.counts[ended.queue as usize] -= 1;
-            self.short_bytes -= ended.length.min(SHORT_BYTES);
-            if ended.end == End::Parked {
-                self.pace.on_timeout();
+    /// Removes the commands that have ended. They usually do so in order.
+    fn remove_ended(&mut self) {
+        while let Some(ended) = self.running.pop_front_if(|running| running.has_ended()) {
+            self.on_ended(ended);
+            self.answered = self.answered.saturating_sub(1);
+        }
+        let Some(last) = self.running.iter().rposition(Running::has_ended) else { return };
+        let (ended, others): (Vec<_>, Vec<_>) =
+            self.running.drain(..=last).partition(Running::has_ended);
+        others.into_iter().rev().for_each(|other| self.running.push_front(other));
+        self.answered = self.answered.saturating_sub(ended.len());
+        ended.into_iter().for_each(|ended| self.on_ended(ended));
+    }
+
+    /// Learns from a command that has ended, and keeps its lane and its client.
+    fn on_ended(&mut self, ended: Running) {
+        self.counts[ended.queue as usize] -= 1;
+        self.short_bytes -= ended.length.min(SHORT_BYTES);
+        if ended.end == End::Parked {
+            self.pace.on_timeout();
+        }
+        if let End::Answered(response_bytes) = ended.end {
+            self.moved_at[ended.queue as usize] = self.now;
+            if ended.queue != Queue::Renewals {
+                self.pace.on_answered(ended.length, ended.started_at, self.now);
+                self.window.on_answered(response_bytes, self.now);
+                self.wide.iter_mut().for_each(|wide| wide.stream.on_response(response_bytes));
             }
-            if let End::Answered(response_bytes) = ended.end {
-                self.moved_at[ended.queue as usize] = self.now;
-                if ended.queue != Queue::Renewals {
-                    self.pace.on_answered(ended.length, ended.started_at, self.now);
-                    self.window.on_answered(response_bytes, self.now);
+        }
+        if let (Some((grant, lane)), Some(wide)) = (ended.lane, &mut self.wide)
+            && grant == wide.grant
+        {
+            let number = match &ended.carrier {
+                Carrier::Stream(streamed) => streamed.number(lane),
+                Carrier::Client(client) => client.last_number(),
+            };
+            let give = if ended.end == End::Parked { Lanes::park } else { Lanes::release };
+            give(&mut wide.lanes, lane, number);
+            self.is_confirmed &= ended.end != End::Expired;
+        }
+        let Carrier::Client(mut client) = ended.carrier else { return };
+        client.restart(None);
+        match ended.submission.kind {
+            // Whoever gets the token takes over its session.
+            _ if ended.end == End::Parked => {}
+            Kind::Ticket => {}
+            Kind::Renewal => self.renewers.push(client),
+            Kind::Ordered | Kind::Unordered if ended.lane.is_some() => {
+                if matches!(ended.end, End::Answered(..=SHORT_RESPONSE_BYTES)) {
+                    client.expect_short_response();
                 }
-                // Requests that are padded for a long response cannot be bundled.
-                if response_bytes <= SHORT_RESPONSE_BYTES && ended.lane.is_some() {
-                    ended.client.expect_short_response();
-                }
+                self.spare.push(client);
             }
-            if let (Some((grant, lane)), Some(wide)) = (ended.lane, &mut self.wide)
-                && grant == wide.grant
-            {
-                let give = if ended.end == End::Parked { Lanes::park } else { Lanes::release };
-                give(&mut wide.lanes, lane, ended.client.last_number());
-                self.is_confirmed &= ended.end != End::Expired;
-            }
-            ended.client.restart(None);
-            match ended.submission.kind {
-                // Whoever gets the token takes over its session.
-                _ if ended.end == End::Parked => {}
-                Kind::Ticket => {}
-                Kind::Renewal => self.renewers.push(ended.client),
-                Kind::Ordered | Kind::Unordered if ended.lane.is_some() => {
-                    self.spare.push(ended.client);
-                }
-                Kind::Ordered | Kind::Unordered => self.idle.push((ended.client, self.now)),
-            }
+            Kind::Ordered | Kind::Unordered => self.idle.push((client, self.now)),
         }
     }
 }
@@ -489,5 +559,3 @@ pub fn no_answer(limit: Ticks, leader: Option<NodeId>) -> Why {
 
 /// The most renewals in flight.
 const RENEWALS: usize = 128;
-/// What a request is padded for at first.
-const SHORT_RESPONSE_BYTES: usize = 64;

@@ -55,10 +55,7 @@ impl Opener {
         elapsed: Ticks,
         send: &mut dyn FnMut(&[u8]),
     ) {
-        let mut client = match self.client.take().map_or_else(|| commands.new_client(), Ok) {
-            Ok(client) => client,
-            Err(failure) => return commands.fail_all(&failure.into()),
-        };
+        let mut client = self.client.take().unwrap_or_else(|| commands.new_client());
         client.tick(elapsed);
         if commands.has_queued(Queue::WithoutCopies) {
             client.open_without_copies();

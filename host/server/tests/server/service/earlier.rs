@@ -141,8 +141,14 @@ fn a_service_switches_to_wide_sessions_once_all_members_are_upgraded() {
     let one = replace(one, 1);
     assert!(!one.status().wait().unwrap().has_wide_sessions);
     (0..2).for_each(|_| two.upgrade().wait().unwrap());
-    add_many();
-    assert_eq!(one.command(Order::Add(1)).wait(), Ok((62, None)));
+    let sessions =
+        || two.read(|_| ()).wait().and(two.status().wait()).unwrap().limits.sessions.used;
+    let before = sessions();
+    until("the remote has opened a wide session", || {
+        add_many();
+        sessions() > before
+    });
+    assert_eq!(one.command(Order::Add(1)).wait(), Ok((total + 1, None)));
     assert!(one.status().wait().unwrap().has_wide_sessions);
 }
 

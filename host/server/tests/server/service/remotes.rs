@@ -78,6 +78,32 @@ fn more_long_responses_than_sessions_keep_all_arrive() {
 }
 
 #[test]
+fn responses_of_all_lengths_reach_their_own_commands() {
+    let site = Site::new::<3>();
+    let nodes = site.start::<Long, 3>();
+    lead(&nodes[0], 1);
+    let remote = Remote::<Long>::with_session(site.session()).unwrap();
+    let senders: [&dyn Fn(usize) -> _; 3] =
+        [&|it| nodes[0].command(it), &|it| nodes[1].command(it), &|it| remote.command(it)];
+    let lengths = || (0..1200).flat_map(|it| [it, 0, it % 7 * 1000]);
+    for send in senders {
+        let all: Vec<_> = lengths().map(send).collect();
+        assert!(all.into_iter().map(|it| it.wait().unwrap().len()).eq(lengths()));
+    }
+    assert_eq!(nodes[2].read(|long| long.0).wait(), Ok(3 * lengths().count()));
+}
+
+#[test]
+fn sixty_busy_remotes_share_a_leader() {
+    let site = Site::new::<1>();
+    let [node] = site.start::<Long, 1>();
+    let remotes = [(); 60].map(|()| Remote::<Long>::with_session(site.session()).unwrap());
+    let all: Vec<_> = (0..300).flat_map(|_| &remotes).map(|remote| remote.command(1)).collect();
+    all.into_iter().for_each(|it| assert_eq!(it.wait().as_deref(), Ok("x")));
+    assert_eq!(node.read(|long| long.0).wait(), Ok(18_000));
+}
+
+#[test]
 fn many_long_commands_pass_through_a_follower() {
     let site = Site::new::<3>();
     let nodes = site.start::<Jobs, 3>();

@@ -1,151 +1,135 @@
-//! Sends the requests of the commands in flight, and hands them their replies.
+//! Sends the requests of the commands in flight.
 
-use std::net::SocketAddr;
+use std::collections::VecDeque;
 
-use coracle::internal::ClientInternals;
-use coracle::{ClientId, Ticks};
+use coracle::Ticks;
+use coracle::internal::Grant;
 
-use super::running::Running;
+use super::running::{Carrier, Running};
 use super::{Commands, QUEUES, Queue, Wide};
-use crate::limits::DATAGRAM_BYTES;
-use crate::stream::{Rank, Replies, is_short_command, stream_client};
+use crate::stream::{Item, Rank};
+use crate::transfer::CommandId;
+
+/// A request for the leader.
+#[derive(Clone, Copy)]
+pub enum Outgoing<'a> {
+    Datagram(&'a [u8]),
+    /// A command of the stream for the member's own node, which needs no bundle.
+    Local(Grant, Item<'a>),
+}
+
+pub type Sink<'a> = &'a mut dyn FnMut(Outgoing<'_>);
 
 impl Commands {
-    /// Takes a reply. Returns whether it is for one of these clients.
-    pub fn receive(&mut self, client: ClientId, from: SocketAddr, datagram: &[u8]) -> bool {
-        let from_last = self.answered.min(self.running.len());
-        let mut is_known = false;
-        // Whoever resumes a ticket has the id of its issuer, so several clients may have this one.
-        for place in (from_last..self.running.len()).chain(0..from_last) {
-            let running = &mut self.running[place];
-            if running.client.id() != client {
-                continue;
-            }
-            (self.answered, is_known) = (place, true);
-            let busy = running.client.counters().busy;
-            let received = running.client.receive(from, datagram);
-            if running.client.counters().busy != busy {
-                self.window.on_busy(running.started_at, self.now);
-            }
-            if running.client.take_progress().is_some() {
-                (self.progress_at, running.mark) = (self.now, None);
-            }
-            if received
-                .inspect_err(|why| log::debug!("a datagram from {from} was dropped: {why:?}"))
-                .is_ok()
-            {
-                if let (Some(mark), Some(wide)) = (running.mark.take(), &mut self.wide) {
-                    wide.stream.on_answered(mark, self.now);
-                }
-                return true;
-            }
-        }
-        let idle = self.idle.iter().map(|(client, _)| client).chain(&self.renewers);
-        is_known
-            || self.grant().is_some_and(|grant| stream_client(grant.client) == client)
-            || idle.map(|idle| idle.id()).any(|id| id == client)
-    }
-
-    /// Takes a bundle of replies. Returns whether it is for this stream.
-    pub fn receive_bundle(
-        &mut self,
-        client: ClientId,
-        from: SocketAddr,
-        replies: Replies<'_>,
-    ) -> bool {
-        let Some(wide) = self.wide.as_mut().filter(|it| stream_client(it.grant.client) == client)
-        else {
-            return false;
-        };
-        wide.stream.on_receipt(replies.receipt, self.now);
-        let mut buffer = [0; DATAGRAM_BYTES as usize];
-        for (echo, answer) in replies {
-            if let Some(reply) = echo.write(answer, &mut buffer) {
-                self.receive(echo.route.client, from, reply);
-            }
-        }
-        true
-    }
-
-    /// When the next request is due.
-    pub(super) fn next_request(&self) -> Option<Ticks> {
+    /// When the next request is due, or an outcome must be reported.
+    pub(super) fn next_request(&self) -> Ticks {
         let may_send = self.may_send();
-        let is_timed = |it: &&Running| !it.is_blocked && it.mark.is_none();
-        let retries = self.running.iter().filter(is_timed).filter_map(|running| {
-            let wait = running.client.next_timeout()?;
-            (wait > Ticks(0) || may_send || !self.needs_window(running))
-                .then(|| self.now.plus(wait))
+        let due = self.running.iter().filter_map(|running| match &running.carrier {
+            _ if running.has_ended() => Some(self.now),
+            _ if running.is_blocked => None,
+            Carrier::Stream(streamed) => {
+                streamed.due_at().filter(|at| *at > self.now || may_send || self.is_urgent(running))
+            }
+            Carrier::Client(client) => client.next_timeout().map(|wait| self.now.plus(wait)),
         });
-        let stream = self.wide.as_ref().map(|wide| {
-            let ranks = Ranks::of(&self.running);
-            let marks = self.running.iter().enumerate().filter_map(|(at, it)| Some((at, it.mark?)));
-            let repeats = marks.map(|(at, mark)| wide.stream.repeats_at(mark, ranks.at(at)));
-            repeats.fold(wide.stream.deadline(), Ticks::min).max(self.now)
-        });
-        retries.chain(stream).min()
+        due.fold(self.next_repeat(), Ticks::min).max(self.now)
     }
 
-    /// Polls the commands from this place on, in order.
-    pub(super) fn poll_running(&mut self, from: usize, send: &mut dyn FnMut(&[u8])) {
+    fn next_repeat(&self) -> Ticks {
+        let (Some(Wide { stream, .. }), Some(oldest)) = (&self.wide, self.running.front()) else {
+            return Ticks::NEVER;
+        };
+        let first = stream.first_repeat(oldest.started_at);
+        if first > self.now {
+            return first.min(stream.deadline());
+        }
+        let ranks = Ranks::of(&self.running);
+        let marks = self.running.iter().enumerate().filter_map(|(at, it)| Some((at, it.mark()?)));
+        let repeats = marks.map(|(at, mark)| stream.repeats_at(mark, ranks.at(at)));
+        repeats.fold(stream.deadline(), Ticks::min)
+    }
+
+    /// Polls the commands in order. Returns whether any has ended.
+    pub(super) fn poll_running(&mut self, send: Sink<'_>) -> bool {
         // In each order, the last command that has not ended.
-        let mut before = [None; 2];
+        let (mut before, mut has_ended) = ([None; 2], false);
         for place in 0..self.running.len() {
-            let order = self.running[place].submission.order.map(|order| order as usize);
-            if place >= from && self.running[place].mark.is_none() {
+            let running = &self.running[place];
+            let order = running.submission.order.map(|order| order as usize);
+            if running.mark().is_none() && !running.has_ended() {
                 self.poll_one(place, order.and_then(|order| before[order]), send);
             }
-            if let Some(order) = order.filter(|_| self.running[place].caller.is_some()) {
+            if self.running[place].has_ended() {
+                has_ended = true;
+            } else if let Some(order) = order {
                 before[order] = Some(place);
             }
         }
-        self.remove_ended(from);
+        has_ended
     }
 
-    fn poll_one(&mut self, place: usize, before: Option<usize>, send: &mut dyn FnMut(&[u8])) {
-        if self.running[place].submission.order.is_some() {
-            // The predecessor has no id until its session is open.
-            let after = before.map(|before| self.running[before].client.command_id());
-            let running = &mut self.running[place];
-            running.is_blocked = after == Some(None) && running.client.command_id().is_some();
-            // A command that is retried twice must not wait for itself.
-            let own = running.client.command_id();
-            running.client.order_after(after.flatten().filter(|after| Some(*after) != own));
+    fn poll_one(&mut self, place: usize, before: Option<usize>, send: Sink<'_>) {
+        // The predecessor has no id until its session is open.
+        let after = before.map(|before| self.running[before].command_id());
+        let running = &mut self.running[place];
+        let own = running.command_id();
+        running.is_blocked = after == Some(None) && own.is_some();
+        // A command that is retried twice must not wait for itself.
+        let after = after.flatten().filter(|after| Some(*after) != own);
+        match &mut running.carrier {
+            _ if running.is_blocked => {}
+            Carrier::Stream(_) => self.push(place, after, send),
+            Carrier::Client(client) => {
+                client.order_after(after);
+                running.poll_client(&mut |datagram| send(Outgoing::Datagram(datagram)));
+            }
         }
-        let running = &self.running[place];
-        if running.is_blocked || !self.may_send() && self.needs_window(running) {
+    }
+
+    /// Gives the stream the next copy of a command, if that is due and the window has room.
+    fn push(&mut self, place: usize, after: Option<CommandId>, send: Sink<'_>) {
+        let has_room = self.may_send() || self.is_urgent(&self.running[place]);
+        let (running, now) = (&mut self.running[place], self.now);
+        let (Carrier::Stream(streamed), Some((grant, lane)), Some(Wide { stream, .. })) =
+            (&mut running.carrier, running.lane, &mut self.wide)
+        else {
+            return;
+        };
+        if !has_room || streamed.due_at().is_none_or(|at| at > now) {
             return;
         }
-        // A bundle would only add a receipt to a lone command.
-        let is_streamed = running.is_streamed && self.running.len() > 1;
-        let (repeats, is_local, now) = (running.repeats, self.is_local, self.now);
-        let mut stream = self.wide.as_mut().filter(|_| is_streamed).map(|wide| &mut wide.stream);
-        self.running[place].poll(&mut |request| {
-            let mark = match &mut stream {
-                Some(stream) if !is_local => stream.push(request, repeats, now, send),
-                Some(_) | None => None,
-            };
-            if mark.is_some() {
-                return mark;
-            }
-            send(request);
-            let is_command = is_local && is_short_command(request);
-            stream.as_mut().filter(|_| is_command).map(|stream| stream.skip(repeats, now))
+        let item = Item {
+            sequence: lane.sequence(),
+            number: streamed.number(lane) + 1,
+            reply_bytes: stream.reply_bytes(streamed.reply_bytes).unwrap_or_default(),
+            after,
+            command: &running.submission.bytes,
+        };
+        streamed.on_sent(if self.is_local {
+            send(Outgoing::Local(grant, item));
+            stream.skip(streamed.repeats, now)
+        } else {
+            stream.push(&item, streamed.repeats, now, &mut |it| send(Outgoing::Datagram(it)))
         });
     }
 
     /// Makes the commands due that the stream wants to repeat.
     pub(super) fn repeat_lost(&mut self) {
-        let (ranks, now) = (Ranks::of(&self.running), self.now);
-        let Some(Wide { stream, .. }) = &mut self.wide else { return };
-        if ranks.oldest.is_none() {
+        let (Some(Wide { stream, .. }), now) = (&mut self.wide, self.now) else { return };
+        if self.running.iter().all(|running| running.mark().is_none()) {
             stream.rest();
         }
         stream.tell_time(now);
-        for (place, running) in self.running.iter_mut().enumerate() {
-            let is_due = |mark: &_| stream.repeats_at(*mark, ranks.at(place)) <= now;
-            if let Some(mark) = running.mark.filter(is_due) {
-                running.repeats = stream.on_repeat(mark, now);
-                running.repeat();
+        if self.running.front().is_some_and(|it| stream.first_repeat(it.started_at) <= now) {
+            let ranks = Ranks::of(&self.running);
+            for (place, running) in self.running.iter_mut().enumerate() {
+                let is_due = |mark: &_| stream.repeats_at(*mark, ranks.at(place)) <= now;
+                if let Carrier::Stream(streamed) = &mut running.carrier
+                    && let Some(mark) = streamed.mark().filter(is_due)
+                {
+                    streamed.repeats = stream.on_repeat(mark, now);
+                    streamed.repeat();
+                }
             }
         }
         stream.clear_lost();
@@ -155,12 +139,9 @@ impl Commands {
         self.is_local || self.wide.as_ref().is_none_or(|wide| wide.stream.may_send())
     }
 
-    /// Whether a command's next request waits for the congestion window. Those of locks and leases
-    /// do not while they are few.
-    fn needs_window(&self, running: &Running) -> bool {
-        let is_urgent =
-            running.queue == Queue::WithoutCopies && self.counts[running.queue as usize] <= URGENT;
-        running.is_streamed && !is_urgent && !running.client.is_finished()
+    /// Commands of locks and leases pass the congestion window while they are few.
+    fn is_urgent(&self, running: &Running) -> bool {
+        running.queue == Queue::WithoutCopies && self.counts[running.queue as usize] <= URGENT
     }
 }
 
@@ -173,10 +154,10 @@ struct Ranks {
 }
 
 impl Ranks {
-    fn of(running: &[Running]) -> Self {
+    fn of(running: &VecDeque<Running>) -> Self {
         let mut ranks = Self::default();
         for (place, running) in running.iter().enumerate() {
-            let Some(mark) = running.mark else { continue };
+            let Some(mark) = running.mark() else { continue };
             ranks.firsts[running.queue as usize].get_or_insert(place);
             if ranks.oldest.is_none_or(|(bundle, _)| mark.bundle < bundle) {
                 ranks.oldest = Some((mark.bundle, place));

@@ -1,8 +1,9 @@
 //! One command in flight.
 
-use coracle::internal::{ClientInternals, Grant, Lane};
-use coracle::{ClientEvent, Fate, Outcome, Ticks};
+use coracle::internal::{ClientInternals, Grant, Lane, lane_client, lane_of};
+use coracle::{ClientEvent, ClientId, Fate, Outcome, Ticks};
 
+use super::streamed::Streamed;
 use super::{Caller, Queue};
 use crate::failure::{Effect, Failure, Retry, Why};
 use crate::handle::request::Ending;
@@ -10,11 +11,11 @@ use crate::handle::submission::{Kind, Submission};
 use crate::limits::DATAGRAM_BYTES;
 use crate::stream::Mark;
 use crate::text::token;
-use crate::transfer::LongClient;
+use crate::transfer::{CommandId, LongClient};
 
 pub struct Running {
-    pub client: LongClient,
-    /// Without its bytes.
+    pub carrier: Carrier,
+    /// A client takes its bytes.
     pub submission: Submission,
     /// `None` once it has ended.
     pub caller: Option<Caller>,
@@ -23,13 +24,17 @@ pub struct Running {
     pub started_at: Ticks,
     /// Its place in a wide session.
     pub lane: Option<(Grant, Lane)>,
-    /// Whether the stream sends it, and where it last did, until there is a reply.
-    pub is_streamed: bool,
-    pub mark: Option<Mark>,
-    pub repeats: u32,
     /// Whether it waits for its predecessor's session to open.
     pub is_blocked: bool,
     pub end: End,
+}
+
+/// What sends a command.
+pub enum Carrier {
+    /// The stream takes short commands in lanes.
+    Stream(Streamed),
+    /// A client takes the others, and those that end otherwise than with a response in a bundle.
+    Client(LongClient),
 }
 
 /// What the end of a command says about its session.
@@ -46,19 +51,62 @@ pub enum End {
 }
 
 impl Running {
-    /// Sends the requests that are due, or reports the outcome. `send` returns the mark of a request
-    /// that the stream has taken.
-    pub fn poll(&mut self, send: &mut dyn FnMut(&[u8]) -> Option<Mark>) {
-        let is_other =
-            self.submission.epoch.zip(self.client.session_epoch()).is_some_and(|(a, b)| a != b);
-        if is_other && let Some(caller) = self.caller.take() {
-            self.client.cancel();
-            return (caller.done)(Ending::OtherEpoch);
+    pub const fn has_ended(&self) -> bool {
+        self.caller.is_none()
+    }
+
+    pub const fn client(&mut self) -> Option<&mut LongClient> {
+        match &mut self.carrier {
+            Carrier::Client(client) => Some(client),
+            Carrier::Stream(_) => None,
         }
-        while self.client.next_timeout() == Some(Ticks(0)) {
-            let (refusal, mut buffer) = (self.client.refusal(), [0; DATAGRAM_BYTES as usize]);
-            match self.client.poll(&mut buffer) {
-                Some(ClientEvent::Send { datagram, .. }) => self.mark = send(datagram),
+    }
+
+    /// Where the stream has last sent it, until there is a reply.
+    pub const fn mark(&self) -> Option<Mark> {
+        match &self.carrier {
+            Carrier::Stream(streamed) => streamed.mark(),
+            Carrier::Client(_) => None,
+        }
+    }
+
+    /// The id that its replies are addressed to.
+    pub fn client_id(&self) -> Option<ClientId> {
+        match &self.carrier {
+            Carrier::Stream(_) => {
+                self.lane.map(|(grant, lane)| lane_client(grant.client, lane_of(lane.sequence())))
+            }
+            Carrier::Client(client) => Some(client.id()),
+        }
+    }
+
+    /// `None` until its session is open.
+    pub fn command_id(&self) -> Option<CommandId> {
+        match &self.carrier {
+            Carrier::Stream(_) => self.lane.map(|(grant, lane)| (grant.session, lane.sequence())),
+            Carrier::Client(client) => client.command_id(),
+        }
+    }
+
+    /// Tells its caller how it has ended.
+    pub fn finish(&mut self, end: End, ending: Ending<'_>) {
+        if let Some(caller) = self.caller.take() {
+            self.end = end;
+            (caller.done)(ending);
+        }
+    }
+
+    /// Sends its client's requests that are due, or reports the outcome.
+    pub fn poll_client(&mut self, send: &mut dyn FnMut(&[u8])) {
+        let Carrier::Client(client) = &mut self.carrier else { return };
+        if self.submission.epoch.zip(client.session_epoch()).is_some_and(|(a, b)| a != b) {
+            client.cancel();
+            return self.finish(End::Other, Ending::OtherEpoch);
+        }
+        while client.next_timeout() == Some(Ticks(0)) {
+            let (refusal, mut buffer) = (client.refusal(), [0; DATAGRAM_BYTES as usize]);
+            match client.poll(&mut buffer) {
+                Some(ClientEvent::Send { datagram, .. }) => send(datagram),
                 Some(ClientEvent::Finished { epoch, outcome, .. }) => {
                     self.end = match outcome {
                         Outcome::Applied { response: bytes, .. }
@@ -79,31 +127,21 @@ impl Running {
         }
     }
 
-    /// Makes the request due again, as its own timer would.
-    pub fn repeat(&mut self) {
-        self.mark = None;
-        if let Some(wait) = self.client.next_timeout() {
-            self.client.tick(wait);
-        }
-    }
-
-    /// Cancels the command and tells its caller, unless its outcome has just arrived.
+    /// Has its client cancel the command, and tells its caller, unless the outcome has just arrived.
     pub fn fail(&mut self, why: Why) {
-        if self.client.is_finished() {
-            self.poll(&mut |_| None);
+        if self.client().is_some_and(|client| client.is_finished()) {
+            self.poll_client(&mut |_| {});
         }
-        let Some(caller) = self.caller.take() else { return };
-        if self.client.cancel() == Fate::NothingHappened {
-            return (caller.done)(Ending::Failed(Failure::Refused(why), None));
+        let (Carrier::Client(client), Some(_)) = (&mut self.carrier, &self.caller) else { return };
+        if client.cancel() == Fate::NothingHappened {
+            return self.finish(End::Other, Ending::Failed(Failure::Refused(why), None));
         }
-        self.end = End::Parked;
-        let ticket = self.client.ticket(self.submission.substitute.as_deref());
+        let ticket = client.ticket(self.submission.substitute.as_deref());
         let token = ticket.map(|ticket| token::encode(&ticket));
         // A gateway's caller gets the token instead.
-        let retry =
-            self.client.ticket(Some(&[])).filter(|_| self.submission.kind != Kind::Unordered);
-        let long = || self.client.long_command().map(<[u8]>::to_vec);
+        let retry = client.ticket(Some(&[])).filter(|_| self.submission.kind != Kind::Unordered);
+        let long = || client.long_command().map(<[u8]>::to_vec);
         let why = why.with_retry(retry.map(|ticket| Retry { ticket, long: long() }));
-        (caller.done)(Ending::Failed(Effect::MayStill.after(why), token));
+        self.finish(End::Parked, Ending::Failed(Effect::MayStill.after(why), token));
     }
 }
