@@ -8,7 +8,7 @@
 //! - Without loss the window doubles, up to what is delivered in two of the shortest round trips,
 //!   plus a short queue.
 //! - After a loss it *rests* a little below what was delivered, and then probes with twice that,
-//!   or with half as much again if the loss was heavy and there is none at rest.
+//!   or in two smaller steps if the loss was heavy and there is none at rest.
 //! - If the probe loses no larger share than the rest did, the loss is random, and the window keeps
 //!   growing. Otherwise the path is full, and the next rest is twice as long.
 
@@ -28,8 +28,9 @@ pub struct Congestion {
     random_loss: u32,
     /// The rounds until the next probe.
     rest: u8,
-    /// Whether this is the first round of a rest, which still sees the losses of the probe.
-    is_draining: bool,
+    /// Whether this is the first round of a rest, which still sees the losses of the probe, or the
+    /// first small step of a probe.
+    is_first: bool,
     /// The consecutive probes that have found the path full.
     failures: u8,
     /// Whether the last of them lost a large share.
@@ -38,6 +39,8 @@ pub struct Congestion {
     woke_at: Ticks,
     /// The round trip without a queue of ours.
     shortest: Ticks,
+    /// The bytes that may queue: what the path delivers within the tolerance, at its best rate.
+    queue: u32,
 }
 
 /// What the limits of a congestion window follow from.
@@ -47,6 +50,8 @@ pub struct WindowBounds {
     pub datagram: u16,
     /// A delay that is no sign of a queue.
     pub tolerance: Ticks,
+    /// A delay that every path's queue can hold, so that no loss within it is a sign of congestion.
+    pub least_queue: Ticks,
 }
 
 /// What a reply says about the datagrams up to the one that it answers.
@@ -80,11 +85,12 @@ impl Congestion {
         round: Round { number: 0, started_at: Ticks(0), departed: 0, delivered: 0, lowest: 0 },
         random_loss: 0,
         rest: 0,
-        is_draining: false,
+        is_first: false,
         failures: 0,
         has_overflowed: false,
         woke_at: Ticks::NEVER,
         shortest: Ticks::NEVER,
+        queue: 0,
     };
 
     /// The window in bytes, on a path with datagrams of this size.
@@ -182,46 +188,60 @@ impl Congestion {
         let lost = departed.saturating_sub(delivered);
         let is_lossy = lost > u32::from(bounds.datagram / 2);
         let loss = if is_lossy { scale(WHOLE, lost.into(), departed.into()) } else { 0 };
-        let limit = self.limit(bounds, now).max(window / 2);
-        let usual = self.random_loss;
+        let took = now.since(self.round.started_at).max(Ticks(1));
+        let limit = self.limit(bounds, took).max(window / 2);
+        let (usual, timely) = (self.random_loss, self.shortest.plus(bounds.tolerance));
         // A full path would lose half of a doubled window. Rare loss varies by less than that.
         let margin = ((WHOLE - usual) / 3).min(usual + WHOLE / 16);
         let is_random = usual > WHOLE / 64 && loss <= usual + margin;
         let wanted = if self.rest > 0 {
-            // Loss at rest is random, or the path has narrowed. A probe tells which.
-            if !core::mem::take(&mut self.is_draining) {
+            // Loss at rest is random, or the path has narrowed, and a probe tells which. With a queue
+            // it may also come from a burst of ours.
+            let is_burst = is_lossy && took > timely;
+            if !core::mem::take(&mut self.is_first) && !is_burst {
                 self.random_loss = usual.midpoint(loss);
             }
             self.rest = if is_lossy { self.rest / 2 } else { self.rest - 1 };
             // A doubling tells random loss from a full path, but on that it costs a window of repeats.
             let is_full = self.has_overflowed && self.random_loss <= WHOLE / 64;
             let step = if is_full { window / 2 } else { window };
+            self.is_first = self.rest == 0 && is_full;
             if self.rest > 0 { window } else { window.saturating_add(step) }
+        } else if core::mem::take(&mut self.is_first) && !is_lossy {
+            // One small step does not show that the path has more room than when it overflowed.
+            window.saturating_add(window / 2)
         } else if !is_lossy || is_random && limit > window {
             self.failures = 0;
             window.saturating_mul(2)
         } else {
-            (self.rest, self.is_draining) = (SHORTEST_REST << self.failures, true);
+            (self.rest, self.is_first) = (SHORTEST_REST << self.failures, true);
             self.failures = MAX_DOUBLINGS.min(self.failures + 1);
             self.has_overflowed = loss > WHOLE / 16;
-            let fits = delivered.min(window);
+            // A round that overflows a queue outlasts it, and so delivers more than the path holds.
+            let fits =
+                scale(delivered, timely.0, took.0).max(delivered / 2).min(delivered).min(window);
             fits - fits / 8
         };
+        let harmless = scale(delivered, bounds.least_queue.0, took.0).min(MAX_QUEUE_BYTES);
+        let wanted = wanted.max(harmless.min(window.saturating_mul(2)));
         self.window = wanted.min(limit).max(u32::from(bounds.datagram) * FLOOR_DATAGRAMS);
     }
 
     /// The window that fills the path at the rate of the last round, with a short queue.
-    fn limit(&mut self, bounds: WindowBounds, now: Ticks) -> u32 {
+    fn limit(&mut self, bounds: WindowBounds, took: Ticks) -> u32 {
         let window = self.window(bounds.datagram);
-        let took = now.since(self.round.started_at).max(Ticks(1));
         self.shortest = self.shortest.min(took);
-        if window <= u32::from(bounds.datagram) * INITIAL_DATAGRAMS {
-            // So few datagrams make no long queue. The route may have changed during a transfer.
+        if window <= u32::from(bounds.datagram) * INITIAL_DATAGRAMS && self.failures == 0 {
+            // So few datagrams make no long queue, so the route may have changed during a transfer.
+            // After a loss they are few for another reason.
             self.shortest = self.shortest.max(Ticks(took.0 / 2));
         }
         // Busy machines and sleeping radios answer in batches. One must not empty the network.
         let batch = window.saturating_sub(self.round.lowest);
-        let queue = scale(window, bounds.tolerance.0, took.0).max(batch.saturating_mul(2));
+        // With the current rate alone, a queue on the way back would close the window round by round.
+        let current = scale(window, bounds.tolerance.0, took.0);
+        self.queue = self.queue.max(current).min(current.saturating_mul(3));
+        let queue = self.queue.max(batch.saturating_mul(2));
         scale(window, self.shortest.times(2).0, took.0).saturating_add(queue.min(MAX_QUEUE_BYTES))
     }
 }

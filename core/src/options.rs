@@ -198,7 +198,12 @@ impl Options {
 
     /// The limits of the congestion window for a follower that takes datagrams of this size.
     pub(crate) fn window_bounds(&self, datagram: u16) -> WindowBounds {
-        WindowBounds { datagram, tolerance: Ticks(self.timing.heartbeat.0 / 4) }
+        // How long a tick is, and so a queue, is not known here.
+        WindowBounds {
+            datagram,
+            tolerance: Ticks(self.timing.heartbeat.0 / 4),
+            least_queue: Ticks(0),
+        }
     }
 
     pub(crate) fn check(&self, others: &[NodeId], capacity: usize) -> Result<(), SetupError> {

@@ -186,7 +186,7 @@ impl Flight {
 }
 
 pub const BOUNDS: WindowBounds =
-    WindowBounds { datagram: DATAGRAM_BYTES, tolerance: Ticks(12_500) };
+    WindowBounds { datagram: DATAGRAM_BYTES, tolerance: Ticks(12_500), least_queue: Ticks(1_000) };
 /// The items that a timeout repeats.
 const PROBES: usize = 2;
 /// Until something is lost, silence usually means a busy machine or a slow link.

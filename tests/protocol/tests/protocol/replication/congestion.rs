@@ -105,4 +105,5 @@ fn a_deep_queue_is_not_filled() {
     assert!((200..=331).contains(&largest), "{largest}");
 }
 
-const BOUNDS: WindowBounds = WindowBounds { datagram: 1000, tolerance: Ticks(10_000) };
+const BOUNDS: WindowBounds =
+    WindowBounds { datagram: 1000, tolerance: Ticks(10_000), least_queue: Ticks(0) };
