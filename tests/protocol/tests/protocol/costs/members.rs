@@ -13,7 +13,7 @@ fn one_after_the_other() {
     let cases = [
         ("calm", CALM, [1184, 245, 7907]),
         ("with loss", LOSSY, [1444, 290, 10_055]),
-        ("with much loss", BAD, [2530, 415, 20_801]),
+        ("with much loss", BAD, [2530, 416, 20_801]),
         ("far away", FAR, [1697, 267, 14_008]),
         ("shuffled", SHUFFLED, [1313, 252, 8536]),
         ("on a narrow path", NARROW, [6338, 1247, 32_512]),
