@@ -2,7 +2,7 @@
 
 use coracle_devices::network::LinkConditions;
 use coracle_devices::queue::Micros;
-use coracle_product::{FAIR, Sim, Spec};
+use coracle_product::{FAIR, Sim, Spec, Trace};
 use coracle_store::Change;
 
 use crate::{SECOND, status, until_settled};
@@ -40,14 +40,22 @@ fn loss_and_reordering_cost_a_wide_window_little_more_than_a_narrow_one() {
         LinkConditions { jitter: Micros(400), ..DISTANT },
         LinkConditions { slow: 2, slow_by: Micros(60_000), ..DISTANT },
     ] {
-        let rates = [NARROW_WINDOW, WINDOW].map(|window| {
-            let (send, receive) = std::sync::mpsc::channel();
-            Sim::test(move |sim| send.send(transfer(sim, 3, window, conditions, |_| ())).unwrap());
-            receive.recv().unwrap()
+        // Single transfers differ threefold.
+        let [narrow, wide] = [NARROW_WINDOW, WINDOW].map(|window| {
+            let (send, rates) = std::sync::mpsc::channel();
+            for run in 0..4 {
+                let send = send.clone();
+                let script = move |sim: &Sim| {
+                    let (rate, chunks_per_chunk) = transfer(sim, 3, window, conditions, |_| ());
+                    assert!(chunks_per_chunk < 2.0, "{chunks_per_chunk}");
+                    send.send(rate / 4.0).unwrap();
+                };
+                Sim::run(Sim::seed_of_test() + run, Trace::Off, script).verdict.unwrap();
+            }
+            rates.try_iter().sum::<f64>()
         });
-        let [(narrow, _), (wide, chunks_per_chunk)] = rates;
-        println!("{conditions:?}: {rates:?}");
-        assert!(wide >= narrow * 0.9 && chunks_per_chunk < 2.0, "{conditions:?}: {rates:?}");
+        println!("{conditions:?}: {narrow:.2} and {wide:.2} MB/s");
+        assert!(wide >= narrow * 0.9);
     }
 }
 
