@@ -29,7 +29,8 @@ impl Trail {
     pub const fn add(&mut self, index: Index, builds: u64, build: u64, effect: u64) {
         if builds != self.builds {
             if self.is_suspect && self.flaw == 0 {
-                self.flaw = self.hash | 1;
+                // Equal effects at another index must not make the same flaw.
+                self.flaw = mix(self.origin, self.hash) | 1;
             }
             (self.origin, self.hash) = (mix(index.0, build), 0);
         } else if build != self.build {
@@ -64,5 +65,18 @@ mod tests {
         assert_eq!(differs(&[[1, 1, 10], [2, 2, 99], [3, 2, 12], [3, 2, 13]]), Some(false));
         assert_eq!(differs(&[[1, 1, 10], [2, 1, 11], [3, 2, 99], [3, 2, 13]]), Some(true));
         assert_eq!(differs(&[[1, 1, 10], [2, 1, 11], [3, 1, 99], [3, 2, 13]]), None);
+    }
+
+    #[test]
+    fn suspects_keep_apart_even_if_one_has_had_the_others_effect_earlier() {
+        let (mut wrong, mut right) = (Trail::default(), Trail::default());
+        for (trail, first) in [(&mut wrong, 11), (&mut right, 10)] {
+            trail.add(Index(1), 1, 1, first);
+            trail.is_suspect = first == 11;
+            trail.add(Index(2), 2, 1, 11);
+            trail.is_suspect = true;
+            trail.add(Index(3), 3, 2, 12);
+        }
+        assert_eq!(wrong.digest().differs_from(right.digest()), Some(true));
     }
 }

@@ -53,7 +53,8 @@ fn a_new_build_keeps_the_alarm_until_the_contents_are_equal() {
     until("it raises the alarm", || has_alarm(&nodes[wrong]));
     disks[wrong].lock().unwrap().noise = 0;
     nodes[wrong].command(pay()).wait().unwrap();
-    nodes[wrong].read().wait().unwrap();
+    // A member that executed this command only with the new build could not be compared.
+    nodes.iter().for_each(|node| _ = node.read().wait().unwrap());
     drop(nodes);
 
     let nodes =
