@@ -20,9 +20,9 @@ use std::collections::BinaryHeap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use chacha20::ChaCha8Rng;
 use coracle::{NodeId, Ticks};
 use coracle_server::internal::{Filter, Way, duration};
-use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 pub use arguments::{FAULTS, FaultArguments, RandomFaults};

@@ -5,10 +5,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use chacha20::ChaCha8Rng;
 use coracle::Ticks;
 use coracle_disk::internal::Ballot;
 use coracle_disk::{DiskError, Identity, Recovered};
-use rand_chacha::ChaCha8Rng;
 
 use crate::datagram::Endpoint;
 use crate::storage::HostStorage;

@@ -17,12 +17,12 @@ use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use chacha20::ChaCha8Rng;
 use coracle::{
     Admin, AdminAnswer, Change, ChangeError, ClientEvent, ClientId, Epoch, Index, NodeId, Outcome,
     StartError, Status, Ticks,
 };
 use log::debug;
-use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 use serde::de::DeserializeOwned;
 

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::{Duration, SystemTime};
 
+use chacha20::ChaCha8Rng;
 use coracle::internal::forward;
 use coracle::{EntryId, Epoch, Index, NodeId, ProposeError, StateMachine, Status};
 use coracle_disk::{DiskError, Files};
-use rand_chacha::ChaCha8Rng;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -20,13 +20,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use chacha20::ChaCha8Rng;
 use coracle::internal::NodeInternals;
 use coracle::{
     Address, Dropped, EntryId, Epoch, Index, NodeId, Outsiders, ProposeError, RoleName, Ticks,
 };
 use coracle_disk::News;
 use log::{Level, debug, info, log_enabled, warn};
-use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use crate::addressing::encode;

@@ -5,13 +5,13 @@ use std::marker::PhantomData;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chacha20::ChaCha8Rng;
 use coracle::{
     Buffers, Client, ClientOptions, ClusterId, Node, Platform, Raft, Server, Slot, Source,
     StateMachine, Ticks,
 };
 use coracle_disk::{Recovered, StartError};
 use getrandom::SysRng;
-use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
 use crate::datagram::Endpoint;

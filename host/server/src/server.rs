@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{io, thread};
 
+use chacha20::ChaCha8Rng;
 use coracle::{Lease, NodeId, TableLimits, Ticks, Timing};
-use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
 use crate::addressing::list;

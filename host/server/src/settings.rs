@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use chacha20::ChaCha8Rng;
 use coracle::internal::NodeInternals;
 use coracle::{
     Address, Buffers, EntryId, Epoch, HardState, Lease, LongLimits, MIN_LOG_SLOTS, Memory as _,
@@ -15,7 +16,6 @@ use coracle::{
 use coracle_disk::internal::Ballot;
 use coracle_disk::{Identity, RaftError, Recovered};
 use log::{info, warn};
-use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
 use crate::addressing::roster::Roster;

@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use chacha20::ChaCha8Rng;
 use coracle::internal::NodeInternals;
 use coracle::{
     Address, EntryId, Index, LogSize, Member, Node, NodeError, NodeId, Options, SetupError,
@@ -16,7 +17,6 @@ use coracle::{
 };
 use coracle_disk::internal::{ReadOnly, walk};
 use coracle_disk::{Identity, RaftError, Recovered, StartError};
-use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
 use crate::addressing::place;

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use chacha20::ChaCha8Rng;
 use coracle::ENVELOPE_BYTES;
 use coracle_server::internal::limits::DATAGRAM_BYTES;
-use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use super::load::Front;

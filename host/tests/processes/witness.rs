@@ -4,10 +4,10 @@ use std::fs;
 use std::net::{SocketAddr, UdpSocket};
 use std::thread;
 
+use chacha20::ChaCha8Rng;
 use coracle::{
     Checksum, ClusterId, Destination, NodeId, Options, Ticks, Timing, Witness, WitnessEvent,
 };
-use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng as _;
 
 use crate::examples::{run as run_steps, steps};

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use chacha20::ChaCha8Rng;
 use coracle_testing::Faults;
 use coracle_udp::{ChangeHistory, Client, Failure, KeyChange, Values};
-use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use crate::book::{READ_LIMIT, WRITE_LIMIT};

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use chacha20::ChaCha8Rng;
 use coracle::Ticks;
 use coracle_devices::network::Address;
 use coracle_devices::queue::Micros;
@@ -14,7 +15,6 @@ use coracle_disk::internal::{Ballot, Stepper};
 use coracle_disk::{DiskError, Identity, Options, Recovered};
 use coracle_server::internal::limits::DATAGRAM_BYTES;
 use coracle_server::internal::{Environment, HostStorage, Job, Network, Traffic};
-use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 
 use crate::disk::Disk;

@@ -3,9 +3,9 @@
 use std::io;
 use std::net::SocketAddr;
 
+use chacha20::ChaCha8Rng;
 use coracle::internal::wire::is_reply;
 use coracle::{NodeId, Refused, SpareKeys, Ticks};
-use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 
 use crate::datagram::Endpoint;

@@ -4,9 +4,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chacha20::ChaCha8Rng;
 use coracle::{ENVELOPE_BYTES, Server, Ticks};
 use log::debug;
-use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use super::Transport;

@@ -7,10 +7,10 @@ use std::net::SocketAddr;
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
+use chacha20::ChaCha8Rng;
 use coracle::internal::message::Answer;
 use coracle::internal::{ClientInternals, SessionKind};
 use coracle::{Index, Outcome, Ticks};
-use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
 use super::Session;

@@ -6,10 +6,10 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use chacha20::ChaCha8Rng;
 use coracle::internal::wire::{Header, Route, decode};
 use coracle::{Status, Ticks};
 use log::warn;
-use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
 use super::following::Following;

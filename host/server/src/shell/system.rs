@@ -7,10 +7,10 @@ use std::task::Waker;
 use std::time::{Duration, Instant, SystemTime};
 use std::{io, thread};
 
+use chacha20::ChaCha8Rng;
 use coracle::{NodeId, Ticks};
 use coracle_disk::internal::Ballot;
 use coracle_disk::{DiskError, Identity, Recovered};
-use rand_chacha::ChaCha8Rng;
 
 use crate::addressing::look_up_other;
 use crate::addressing::roster::Roster;

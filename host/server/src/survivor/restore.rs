@@ -6,13 +6,13 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use chacha20::ChaCha8Rng;
 use coracle::{
     Address, EntryId, Epoch, HardState, Incarnation, LogSize, Member, MemberId, Members, NodeId,
     Raft, Saved, Sizes, StateMachine, encode_members,
 };
 use coracle_disk::internal::{Label, is_ignored};
 use coracle_disk::{Batch, Directory, DiskError, Files, Identity, Medium};
-use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 
 use super::owner::Owner;

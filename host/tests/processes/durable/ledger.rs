@@ -5,8 +5,8 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use chacha20::ChaCha8Rng;
 use num_bigint::BigUint;
-use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use crate::kit::{Cluster, SetOnDrop, client, eventually, run};

@@ -10,10 +10,10 @@ use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use chacha20::ChaCha12Rng;
 use coracle::Ticks;
 use coracle_board::{Board, Chip, Link, Network, Rating};
 use coracle_kit::flash::nor::Nor;
-use rand_chacha::ChaCha12Rng;
 use rand_core::SeedableRng;
 use rustix::io::ioctl_fionread;
 

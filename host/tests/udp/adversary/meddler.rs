@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use chacha20::ChaCha8Rng;
 use coracle_testing::internal::tap::{Passed, Tap, Way};
-use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 /// Replays a relay's datagrams unchanged, modified, redirected or reflected, and forges others.

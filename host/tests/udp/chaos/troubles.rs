@@ -4,8 +4,8 @@ use std::fmt::{self, Display, Formatter};
 use std::thread;
 use std::time::Duration;
 
+use chacha20::ChaCha8Rng;
 use coracle_testing::Faults;
-use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use super::disks::Disks;

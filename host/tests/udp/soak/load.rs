@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use chacha20::ChaCha8Rng;
 use coracle_machines::store::{Command, LeaseId, Life, List, Operation, Value};
 use coracle_udp::{Client, Failure};
-use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 pub const CLIENTS: usize = 5;

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use chacha20::ChaCha8Rng;
 use coracle::{Buffers, Node, NodeId, Options, Slot};
 use coracle_disk::Identity;
 use coracle_machines::Number;
@@ -15,7 +16,6 @@ use coracle_server::internal::{CLUSTER, Environment, FastChecksum, RestoreIntern
 use coracle_server::{HostNode, Restore, Server};
 use coracle_store::internal::StoreSettings as _;
 use coracle_store::{Backup, Store, Watches};
-use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
 use super::{DIRECTORY, Process, Spec, id_of, open, sized};

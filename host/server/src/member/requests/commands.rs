@@ -15,9 +15,9 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chacha20::ChaCha8Rng;
 use coracle::internal::{ClientInternals, Grant, Lane};
 use coracle::{ClientId, Epoch, NodeId, SessionId, Ticket, Ticks};
-use rand_chacha::ChaCha8Rng;
 
 use super::pace::{Backlog, Pace};
 use crate::addressing::server;

@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
+use chacha20::ChaCha8Rng;
 use coracle::Ticks;
 use coracle_disk::internal::{Ballot, Stepper};
 use coracle_disk::{DiskError, Identity, Options, Recovered};
 use coracle_server::address::listen_address;
 use coracle_server::internal::limits::DATAGRAM_BYTES;
 use coracle_server::internal::{Environment, HostStorage, Network, Traffic};
-use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 
 use crate::os::disk::Fillable;
