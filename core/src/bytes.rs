@@ -6,8 +6,9 @@ use serde::{Deserialize, Deserializer, Serializer};
 /// Copies as many bytes as both slices hold. Unlike `copy_from_slice` it cannot panic, even
 /// unoptimised.
 ///
-/// Separate arguments cannot overlap, so this compiles to one block copy.
-#[inline]
+/// Separate arguments cannot overlap, so this compiles to one block copy. Inlined into an
+/// unoptimised crate, it would take a tenth of the simulators' time.
+#[cfg_attr(not(debug_assertions), inline)]
 pub(crate) fn copy(into: &mut [u8], from: &[u8]) {
     for (into, from) in into.iter_mut().zip(from) {
         *into = *from;

@@ -22,6 +22,7 @@ pub use wide::{Grant, Lane};
 use heapless::Vec;
 use rand_core::Rng;
 
+use crate::bytes::copy;
 use crate::message::{Admin, AdminAnswer, Refusal};
 use crate::round_trip::RoundTrip;
 use crate::seal::Seal;
@@ -461,7 +462,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     fn copy_out<'b>(&self, buffer: &'b mut [u8]) -> Option<&'b [u8]> {
         let content = self.bytes.get(..self.length)?;
         let to = buffer.get_mut(..self.length)?;
-        to.iter_mut().zip(content).for_each(|(to, from)| *to = *from);
+        copy(to, content);
         Some(to)
     }
 }

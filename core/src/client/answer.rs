@@ -4,6 +4,7 @@ use rand_core::Rng;
 
 use super::request::NextRequest;
 use super::{Active, Client, ClientDropped, Due, Ending, Fate, Finish, Kind, Phase, Session};
+use crate::bytes::copy;
 use crate::configuration::Members;
 use crate::message::{Admin, AdminAnswer, Answer, Message, Refusal, Reply};
 use crate::seal::Seal;
@@ -305,7 +306,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         let Some(room) = self.bytes.get_mut(..content.len()) else {
             return Ending::AnswerTooLong(content.len());
         };
-        room.iter_mut().zip(content).for_each(|(to, from)| *to = *from);
+        copy(room, content);
         self.length = content.len();
         ending
     }

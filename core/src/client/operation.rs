@@ -4,6 +4,7 @@ use rand_core::Rng;
 
 use super::request::{self, NextRequest};
 use super::{Active, Client, Ending, Fate, Finish, Kind, Phase, RetryError, StartError};
+use crate::bytes::copy;
 use crate::message::Admin;
 use crate::seal::Seal;
 use crate::types::Term;
@@ -186,7 +187,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
             return Err(StartError::TooLarge { limit });
         }
         self.start(kind, limit, |room| {
-            room.iter_mut().zip(bytes).for_each(|(to, from)| *to = *from);
+            copy(room, bytes);
             Some(bytes.len())
         })
     }
