@@ -199,7 +199,7 @@ impl<M: ThreadMachine> Member<M> {
             return false;
         }
         if !self.node.repeat_command(from, request)
-            && !self.uploads.hold(from, request, after, self.now)
+            && !self.uploads.hold(from, request, after, is_next, self.now)
         {
             let sender = Sender { at: from, route: request.route, number: request.number };
             self.send_busy(from, self.echo(sender), out);
@@ -258,7 +258,8 @@ impl<M: ThreadMachine> Member<M> {
                     let want = Want::Command { session, sequence, command: &[] };
                     self.node.repeat_command(from, &sender.request(want, usize::MAX))
                 });
-                if !is_known && !self.uploads.on_offer(sender, offer, now) {
+                let is_next = uploads::is_next(&offer, &self.node);
+                if !is_known && !self.uploads.on_offer(sender, offer, is_next, now) {
                     self.send_busy(from, self.echo(sender), out);
                 }
                 is_known.then(|| TransferReply::Complete { moved: self.node.parts_proposed() })

@@ -91,6 +91,7 @@ impl Uploads {
         at: Endpoint,
         request: &ClientRequest<'_>,
         after: Option<CommandId>,
+        is_next: bool,
         now: Ticks,
     ) -> bool {
         let Want::Command { session, sequence, command } = request.request.want else {
@@ -100,20 +101,14 @@ impl Uploads {
         // No offer has the id zero, and no report is sent for it.
         let offer = Offer { id: 0, bytes: 0, command: Some((session, sequence)), after };
         let (state, reply_bytes) = (State::Whole(command.to_vec()), request.length);
-        self.insert(Upload {
-            sender,
-            offer,
-            reply_bytes,
-            state,
-            heard_at: now,
-            owes_report: false,
-            is_deferred: false,
-            gate_id: None,
-        })
+        self.insert(
+            Upload { state, reply_bytes, owes_report: false, ..Upload::new(sender, offer, now) },
+            is_next,
+        )
     }
 
     /// Queues an upload, or notes that its client still waits. Returns false if too many are held.
-    pub fn on_offer(&mut self, sender: Sender, offer: Offer, now: Ticks) -> bool {
+    pub fn on_offer(&mut self, sender: Sender, offer: Offer, is_next: bool, now: Ticks) -> bool {
         match self.find(sender.route.client) {
             Some(upload) if upload.sender.number > sender.number => true,
             Some(upload) if upload.offer == Offer { after: upload.offer.after, ..offer } => {
@@ -122,19 +117,7 @@ impl Uploads {
                 (upload.heard_at, upload.owes_report) = (now, true);
                 true
             }
-            _ => {
-                let (state, reply_bytes) = (State::Queued, usize::MAX);
-                self.insert(Upload {
-                    sender,
-                    offer,
-                    reply_bytes,
-                    state,
-                    heard_at: now,
-                    owes_report: true,
-                    is_deferred: false,
-                    gate_id: None,
-                })
-            }
+            _ => self.insert(Upload::new(sender, offer, now), is_next),
         }
     }
 
@@ -170,9 +153,10 @@ impl Uploads {
         self.all.iter_mut().find(|upload| upload.sender.route.client == client)
     }
 
-    /// A client's newer request keeps the place of its older one.
-    fn insert(&mut self, upload: Upload) -> bool {
-        let has_space = self.all.len() < MAX_UPLOADS;
+    /// A client's newer request keeps the place of its older one. Commands that wait for their
+    /// predecessors leave room for those.
+    fn insert(&mut self, upload: Upload, is_next: bool) -> bool {
+        let has_space = self.all.len() < if is_next { MAX_UPLOADS } else { MAX_UPLOADS / 4 * 3 };
         match self.find(upload.sender.route.client) {
             Some(known) if known.sender.number > upload.sender.number => {}
             Some(known) => *known = upload,
@@ -315,6 +299,19 @@ impl Uploads {
 }
 
 impl Upload {
+    const fn new(sender: Sender, offer: Offer, now: Ticks) -> Self {
+        Self {
+            sender,
+            offer,
+            reply_bytes: usize::MAX,
+            state: State::Queued,
+            heard_at: now,
+            owes_report: true,
+            is_deferred: false,
+            gate_id: None,
+        }
+    }
+
     fn report(&self, window: u16, moved: u64, report: Reports<'_>) {
         match &self.state {
             State::Queued => report(self.sender, TransferReply::Queued { moved }, &[]),
@@ -349,7 +346,7 @@ impl Sender {
     }
 }
 
-fn is_next<M: StateMachine>(offer: &Offer, node: &HostNode<M>) -> bool {
+pub fn is_next<M: StateMachine>(offer: &Offer, node: &HostNode<M>) -> bool {
     offer.after.is_none_or(|(session, sequence)| node.has_proposed(session, sequence))
 }
 
@@ -359,3 +356,27 @@ const IN_FLIGHT: usize = 96;
 const EARLY_BYTES: usize = 64 << 10;
 /// How long a transfer is kept for a silent client.
 pub const SILENCE: Ticks = Ticks(3_000_000);
+
+#[cfg(test)]
+mod tests {
+    use coracle::{Epoch, SessionId};
+
+    use super::*;
+    use crate::addressing::loopback;
+    use crate::platform::CLUSTER;
+
+    #[test]
+    fn commands_that_wait_for_their_predecessors_leave_room_for_those() {
+        let (mut uploads, mut clients) = (Uploads::new(1 << 20, 0), 1..);
+        let mut offer = |is_next| {
+            let client = clients.next().unwrap();
+            let route = ClientRoute { cluster: CLUSTER, epoch: Epoch(1), client: ClientId(client) };
+            let sender = Sender { at: loopback(1).into(), route, number: 1 };
+            let offer =
+                Offer { id: 1, bytes: 2000, command: Some((SessionId(1), client)), after: None };
+            uploads.on_offer(sender, offer, is_next, Ticks(0))
+        };
+        let admitted = [false, true].map(|is_next| (0..2000).filter(|_| offer(is_next)).count());
+        assert_eq!(admitted, [768, 256]);
+    }
+}
