@@ -87,7 +87,7 @@ pub fn pending<S: Service>(owner: Option<ThreadId>) -> (Pending<S::Response>, Do
 }
 
 /// The part of that function that is compiled once.
-fn reply(ending: Ending<'_>) -> Result<Reply, Failure> {
+pub fn reply(ending: Ending<'_>) -> Result<Reply, Failure> {
     submitted::response(ending, Some(1))
 }
 

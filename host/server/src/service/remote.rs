@@ -81,9 +81,7 @@ impl<S: Service> Remote<S> {
     /// Finds out what became of a command whose outcome is unknown. See
     /// [`Handle::retry`](crate::Handle::retry).
     pub fn retry(&self, failure: &Failure) -> Pending<S::Response> {
-        let (first, (pending, done)) = (failure.clone(), envelope::pending::<S>(None));
-        self.thread.submit(Submission::retry(failure), done);
-        pending.map(move |outcome| outcome.map_err(|failure| failure.of_retry(&first)))
+        self.thread.retry(failure).map(|reply| reply?.response::<S>())
     }
 }
 
@@ -112,6 +110,15 @@ impl SessionThread {
             drop(running);
         })?;
         Ok(Self { jobs, ended: Mutex::new(ended) })
+    }
+
+    fn retry(&self, failure: &Failure) -> Pending<Reply> {
+        let (first, (promise, pending)) = (failure.clone(), Pending::new(Failure::Unknown));
+        let done = move |ending: Ending<'_>| {
+            promise.keep(envelope::reply(ending).map_err(|failure| failure.of_retry(&first)));
+        };
+        self.submit(Submission::retry(failure), Box::new(done));
+        pending
     }
 
     fn submit(&self, submission: Result<Submission, Failure>, done: Done) {

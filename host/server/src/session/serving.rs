@@ -193,7 +193,7 @@ fn deliver(commands: &mut Commands, from: SocketAddr, datagram: &[u8]) -> bool {
     !matches!(answer, Answer::NotLeader(_))
 }
 
-/// The longest wait, for transports without a waker.
+/// The longest wait. It lets new commands start without a waker, or if its wake-up is lost.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The datagrams that are received before new commands get their turn.
 const MAX_AT_ONCE: usize = 64;

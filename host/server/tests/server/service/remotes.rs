@@ -11,7 +11,7 @@ fn numbers(node: &ServiceHandle<Jobs>) -> Vec<Value> {
 }
 
 /// Blocks a member's thread until the result is dropped.
-fn hold_up(node: &ServiceHandle<Jobs>) -> Sender<()> {
+fn hold_up<S: Service>(node: &ServiceHandle<S>) -> Sender<()> {
     let ((release, released), (begin, begun)) = (channel(), channel());
     let _never_awaited =
         node.read_local(move |_| begin.send(()).is_ok() && released.recv().is_ok());
@@ -64,6 +64,39 @@ fn a_command_that_has_timed_out_is_retried_without_a_second_effect() {
     assert_eq!(steady.retry(&failure).wait(), Ok(None));
     assert_eq!(two.retry(&failure).wait(), Ok(None));
     assert_eq!(numbers(&one), [json!("once")]);
+}
+
+#[test]
+fn a_retry_learns_that_its_command_was_refused() {
+    /// Like `Long`, but it also has commands that are no numbers.
+    #[derive(Clone, Serialize, Deserialize)]
+    struct Loose;
+
+    impl Service for Loose {
+        const NAME: &str = Long::NAME;
+        type Command = Value;
+        type Response = String;
+
+        fn apply(&mut self, _: Value) -> String {
+            String::new()
+        }
+    }
+
+    let site = Site::new::<1>();
+    let [node] = site.start::<Long, 1>();
+    let mut session = members::session(&site.ports);
+    session.limit(Duration::from_secs(1));
+    let hasty = Remote::<Loose>::with_session(session).unwrap();
+    let failure = loop {
+        until("it has a session", || hasty.command(json!(0)).wait().is_ok());
+        let _release = hold_up(&node);
+        let failure = hasty.command(json!("text")).wait().unwrap_err();
+        if failure.can_retry() {
+            break failure;
+        }
+    };
+    let steady = Remote::<Loose>::with_session(site.session()).unwrap();
+    assert_eq!(refusal(steady.retry(&failure).wait()), refusal(node.retry(&failure).wait()));
 }
 
 #[test]
