@@ -4,6 +4,7 @@
 //! and at most two windows of them uncommitted, so that short commands get in between. Members collect the parts as they apply
 //! them, and the command takes effect with the last one.
 
+mod burst;
 mod gate;
 mod parts;
 mod signals;
@@ -20,8 +21,9 @@ use crate::message::Want;
 use crate::raft::ClientRequest;
 use crate::status::{RoleName, count};
 use crate::storage::Storage;
-use crate::types::{ClientId, EntryId, Index, SessionId, Term};
+use crate::types::{ClientId, EntryId, Index, SessionId, Term, Ticks};
 use crate::varint;
+use burst::Burst;
 use gate::Gate;
 use parts::PART_OVERHEAD;
 use signals::Signals;
@@ -40,13 +42,15 @@ pub struct LongLimits {
     /// The bytes of long responses that sessions keep for retries while this node leads. Up to a
     /// quarter more accumulate between two trims, which drop the oldest.
     pub response_bytes: usize,
+    /// For how long clients can fetch a burst of more than that, up to sixteen times as much.
+    pub grace: Ticks,
 }
 
 impl LongLimits {
     /// Creates limits for one command, and for all retained responses.
     #[must_use]
     pub const fn new(command_bytes: usize, response_bytes: usize) -> Self {
-        Self { command_bytes, response_bytes }
+        Self { command_bytes, response_bytes, grace: Ticks(0) }
     }
 }
 
@@ -62,6 +66,9 @@ pub(super) struct Long {
     parts_proposed: u64,
     wants_trim: bool,
     trim: Option<EntryId>,
+    burst: Burst,
+    /// When to trim again, after a trim that has spared a burst.
+    trim_at: Option<Ticks>,
     gate: Gate,
     signals: Signals,
 }
@@ -252,7 +259,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Counts a long response towards the next trim. Only one that owns memory can be long.
     pub(super) fn count_response(&mut self, response: &ResponseOf<P>) {
         if core::mem::needs_drop::<ResponseOf<P>>() {
-            let uncounted = self.sessions.long.add_response(encoded_length(response).unwrap_or(0));
+            let bytes = encoded_length(response).unwrap_or(0);
+            if bytes > parts::SHORT_RESPONSE_BYTES {
+                self.long.burst.add(bytes, self.long.limits.grace, self.raft.now());
+            }
+            let uncounted = self.sessions.long.add_response(bytes);
             if uncounted > self.long.limits.response_bytes / 4 && self.long.is_allowed() {
                 (self.long.wants_trim, self.long.has_work) = (true, true);
             }
@@ -262,14 +273,22 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Proposes a trim. If that is not possible now, the next response asks again.
     fn propose_trim(&mut self) -> bool {
         let is_awaited = self.long.trim.is_some_and(|entry| self.raft.is_awaited(entry));
-        if !core::mem::take(&mut self.long.wants_trim)
+        let now = self.raft.now();
+        let is_due = self.long.trim_at.take_if(|at| *at <= now && !is_awaited).is_some();
+        if !(core::mem::take(&mut self.long.wants_trim) || is_due)
             || is_awaited
             || self.raft.role() != RoleName::Leader
             || self.check_members().is_err()
         {
             return false;
         }
-        let trim = Piece::Trim { budget: self.long.limits.response_bytes };
+        // The commands in the log are applied before the trim, and may belong to the burst.
+        let LongLimits { response_bytes, grace, .. } = self.long.limits;
+        let coming = self.raft.last().index.0.saturating_sub(self.raft.applied().0);
+        let burst = self.long.burst.bytes(coming, grace, now);
+        let budget = burst.min(response_bytes.saturating_mul(16)).max(response_bytes);
+        self.long.trim_at = (budget > response_bytes).then(|| now.plus(grace));
+        let trim = Piece::Trim { budget };
         self.long.trim = self.raft.propose_at_level(LONG_LEVEL, |space| trim.write(space)).ok();
         self.long.trim.is_some()
     }
@@ -277,7 +296,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Proposes parts and trims, and announces commits. Returns whether there is new output.
     pub(super) fn advance_long(&mut self) -> bool {
         let has_output = self.propose_parts() | self.propose_trim() | self.announce_commits();
-        self.long.has_work = self.long.run.is_some() || !self.long.signals.is_idle();
+        self.long.has_work = self.long.run.is_some() || self.long.trim_at.is_some() || !self.long.signals.is_idle();
         has_output
     }
 }

@@ -305,7 +305,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 }
 
 /// The limit on the lanes of all sessions. A lane keeps a response of up to 1 KiB.
-const MAX_LANES: usize = 1 << 15;
+const MAX_LANES: usize = 1 << 18;
 /// How long an operator waits for the members' answers, in minimum election timeouts.
 const ASKING_TIMEOUTS: u64 = 4;
 /// How long a leader pursues a goal that nobody renews.

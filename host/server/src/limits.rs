@@ -33,5 +33,8 @@ pub const MAX_UPLOADS: usize = 1024;
 /// if that is more. A retry of an older command ends with an unknown outcome.
 pub const RESPONSE_BYTES: usize = 64 << 20;
 
+/// For at least this long, a burst of more is kept too.
+pub(crate) const RESPONSE_GRACE: coracle::Ticks = coracle::Ticks(10_000_000);
+
 /// The time in one round for each of receiving, applying and answering.
 pub(crate) const MAX_TURN: coracle::Ticks = coracle::Ticks(10_000);

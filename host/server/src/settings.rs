@@ -26,7 +26,7 @@ use crate::guards::fault::Fault;
 use crate::guards::name::Name;
 use crate::guards::verifier::Verifier;
 use crate::keys::keyring::Keyring;
-use crate::limits::{COMMAND_BYTES, DATAGRAM_BYTES, MAX_PENDING, RESPONSE_BYTES};
+use crate::limits::{COMMAND_BYTES, DATAGRAM_BYTES, MAX_PENDING, RESPONSE_BYTES, RESPONSE_GRACE};
 use crate::platform::{CLUSTER, HostNode, HostRaft, Memory, restore_stored};
 use crate::storage::{self, HostStorage};
 use crate::worker::Worker;
@@ -249,7 +249,9 @@ impl Settings {
         node.limit(self.tables);
         if self.command_bytes > 0 {
             let responses = RESPONSE_BYTES.max(2 * self.command_bytes);
-            node.allow_long_commands(LongLimits::new(self.command_bytes, responses));
+            let mut limits = LongLimits::new(self.command_bytes, responses);
+            limits.grace = RESPONSE_GRACE;
+            node.allow_long_commands(limits);
         }
         node.allow_wide_sessions();
         node

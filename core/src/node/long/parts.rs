@@ -27,7 +27,7 @@ pub(super) const PART_OVERHEAD: usize = 11;
 const MAX_RESERVED_BYTES: usize = 2 << 20;
 
 /// Shorter responses are always retained.
-const SHORT_RESPONSE_BYTES: usize = 1024;
+pub(super) const SHORT_RESPONSE_BYTES: usize = 1024;
 
 /// The data of an entry of `LONG_LEVEL`.
 #[derive(Clone, Copy)]

@@ -104,10 +104,13 @@ fn more_long_responses_than_sessions_keep_all_arrive() {
     let site = Site::new::<1>();
     let [node] = site.start::<Long, 1>();
     let remote = Remote::<Long>::with_session(site.session()).unwrap();
+    // Short responses open the window, so that all the long ones come at once.
+    let short: Vec<_> = (0..1000).map(|_| remote.command(0)).collect();
+    short.into_iter().for_each(|it| _ = it.wait().unwrap());
     let count = RESPONSE_BYTES / 500_000 * 3 / 2;
     let all: Vec<_> = (0..count).map(|_| remote.command(500_000)).collect();
     assert!(all.into_iter().all(|it| it.wait().unwrap().len() == 500_000));
-    assert_eq!(node.read(|long| long.0).wait(), Ok(count));
+    assert_eq!(node.read(|long| long.0).wait(), Ok(1000 + count));
 }
 
 #[test]

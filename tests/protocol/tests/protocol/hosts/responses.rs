@@ -1,6 +1,6 @@
 //! The long responses that sessions retain, in memory and in snapshots.
 
-use coracle::{BadSnapshot, LongLimits, SessionId, Source};
+use coracle::{BadSnapshot, LongLimits, SessionId, Source, Ticks};
 
 use super::notes::{NOTE, Note};
 use super::setup::{BOARD, Cluster, Drive, HOST, Program, Said, command, formed};
@@ -77,6 +77,21 @@ fn a_trim_keeps_short_responses_and_the_newest_that_fit_the_budget() {
         );
         cluster.expect(&[0; 4]);
     }
+}
+
+#[test]
+fn a_burst_of_responses_is_kept_only_for_a_while() {
+    let mut limits = LongLimits::new(30_000, 2000);
+    limits.grace = Ticks(4 * HEARTBEAT);
+    let mut cluster = formed([Program { limits: Some(limits), ..HOST }; 3]);
+    cluster.inquire();
+    let sessions = [1, 2, 3].map(|client| (client, cluster.session(client)));
+    let ask = |cluster: &mut Cluster| sessions.map(|session| respond(cluster, session, 1, 2000));
+    for _ in 0..2 {
+        assert_eq!(ask(&mut cluster), [Said::Applied, Said::Applied, Said::Applied]);
+    }
+    (0..16).for_each(|_| cluster.pass(HEARTBEAT));
+    assert_eq!(ask(&mut cluster), [Said::Expired, Said::Expired, Said::Applied]);
 }
 
 #[test]
