@@ -296,7 +296,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Proposes parts and trims, and announces commits. Returns whether there is new output.
     pub(super) fn advance_long(&mut self) -> bool {
         let has_output = self.propose_parts() | self.propose_trim() | self.announce_commits();
-        self.long.has_work = self.long.run.is_some() || self.long.trim_at.is_some() || !self.long.signals.is_idle();
+        self.long.has_work =
+            self.long.run.is_some() || self.long.trim_at.is_some() || !self.long.signals.is_idle();
         has_output
     }
 }

@@ -1,4 +1,5 @@
-//! Carries the short commands of a wide session to the leader, several per datagram.
+//! Carries the commands of a wide session to the leader: short ones several per datagram, and those of
+//! up to 68 KiB in fragments.
 //!
 //! A *bundle* holds commands. The leader confirms it with a receipt, which ends the repeats and frees
 //! the congestion window, and it bundles the replies too. The stream decides when to repeat a command.
@@ -16,8 +17,8 @@ use coracle::internal::{Arrived, Congestion, Grant, RoundTrip};
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::RETRY;
 use crate::transfer::BOUNDS;
-use bundle::{Bundle, MAX_REPLY_BYTES};
-pub use bundle::{Item, Receipt, Replies, Requests, stream_client};
+use bundle::{Bundle, MAX_FRAGMENTED_BYTES, MAX_REPLY_BYTES};
+pub use bundle::{Fragment, Item, Receipt, Replies, Requests, stream_client};
 pub use receiver::Streams;
 
 /// The sending end.
@@ -30,9 +31,6 @@ pub struct Stream {
     in_flight: VecDeque<InFlight>,
     /// The bundles whose commands must be repeated, in ascending order.
     lost: Vec<u64>,
-    /// Commands in bundles before this one were sent to another leader.
-    first: u64,
-    restarted_at: Ticks,
     /// The last bundle of which a command was answered.
     answered: u64,
     round_trip: RoundTrip,
@@ -40,6 +38,8 @@ pub struct Stream {
     /// The length of the longest recent response that fits a bundle, and whether the last one did not.
     response_bytes: usize,
     is_response_long: bool,
+    /// The longest command that this leader has taken.
+    taken_bytes: usize,
     /// When the last receipt came or the timer last fired, and how often it has since.
     waits_since: Ticks,
     timeouts: u32,
@@ -83,13 +83,12 @@ impl Stream {
             congestion: Congestion::NEW,
             in_flight: VecDeque::new(),
             lost: Vec::new(),
-            first: 0,
-            restarted_at: Ticks(0),
             answered: 0,
             round_trip: RoundTrip::UNKNOWN,
             response_time: RoundTrip::UNKNOWN,
             response_bytes: SHORT_RESPONSE_BYTES,
             is_response_long: false,
+            taken_bytes: 0,
             waits_since: Ticks(0),
             timeouts: 0,
             may_probe: false,
@@ -98,9 +97,8 @@ impl Stream {
     }
 
     /// Starts over with another leader, which needs all commands again.
-    pub fn restart(&mut self, now: Ticks) {
-        let number = self.number;
-        *self = Self { number, first: number, restarted_at: now, ..Self::new(self.bundle.grant()) };
+    pub fn restart(&mut self) {
+        *self = Self { number: self.number, ..Self::new(self.bundle.grant()) };
     }
 
     /// Whether the window has room for another command.
@@ -127,6 +125,21 @@ impl Stream {
         if !self.is_response_long {
             self.response_bytes = bytes.max(self.response_bytes * 15 / 16);
         }
+    }
+
+    /// Notes that the leader has taken a command of this length.
+    pub fn on_taken(&mut self, bytes: usize) {
+        self.taken_bytes = self.taken_bytes.max(bytes);
+    }
+
+    /// Whether to send a long command in fragments. The first of its length needs a transfer, which
+    /// can be refused before anything is sent.
+    pub fn fragments(&self, bytes: usize) -> bool {
+        bytes <= self.taken_bytes.min(MAX_FRAGMENTED_BYTES)
+    }
+
+    pub fn has_lost(&self, bundle: u64) -> bool {
+        self.lost.binary_search(&bundle).is_ok()
     }
 
     /// Adds a command, and sends the bundle before it if that is full.
@@ -227,14 +240,13 @@ impl Stream {
 
     /// No command that started at this time or later is repeated before the time that this returns.
     pub fn first_repeat(&self, started_at: Ticks) -> Ticks {
-        let may_be_lost = !self.lost.is_empty() || started_at <= self.restarted_at;
-        if may_be_lost { Ticks(0) } else { started_at.plus(RETRY.0) }
+        if self.lost.is_empty() { started_at.plus(RETRY.0) } else { Ticks(0) }
     }
 
     /// When to repeat a command. One that has arrived is repeated only if a later one was answered,
     /// so that its reply seems lost, or if it stands in for the others.
     pub fn repeats_at(&self, mark: Mark, rank: Rank) -> Ticks {
-        if mark.bundle < self.first || self.lost.binary_search(&mark.bundle).is_ok() {
+        if self.has_lost(mark.bundle) {
             return Ticks(0);
         }
         let has_own_timer = mark.bundle <= self.answered || rank == Rank::First;

@@ -25,7 +25,7 @@ use crate::environment::Outbox;
 use crate::keys::sealing::Addressee;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{CLUSTER, ThreadMachine};
-use crate::stream::{Replies, Requests};
+use crate::stream::{Fragment, Item, Replies, Requests};
 use crate::transfer::{CommandId, Echo, Extension, FULL_BYTES, Step, TransferReply};
 use uploads::{Held, Sender};
 
@@ -188,7 +188,7 @@ impl<M: ThreadMachine> Member<M> {
         out: &mut dyn Outbox,
     ) -> bool {
         let Want::Command { command, .. } = request.request.want else { return false };
-        let is_next = after.is_none_or(|(session, number)| self.node.has_proposed(session, number));
+        let is_next = uploads::is_next(after, &self.node);
         if !self.is_leading(request) {
             return false;
         }
@@ -258,7 +258,7 @@ impl<M: ThreadMachine> Member<M> {
                     let want = Want::Command { session, sequence, command: &[] };
                     self.node.repeat_command(from, &sender.request(want, usize::MAX))
                 });
-                let is_next = uploads::is_next(&offer, &self.node);
+                let is_next = uploads::is_next(offer.after, &self.node);
                 if !is_known && !self.uploads.on_offer(sender, offer, is_next, now) {
                     self.send_busy(from, self.echo(sender), out);
                 }
@@ -280,10 +280,34 @@ impl<M: ThreadMachine> Member<M> {
         let mut requests = requests.peekable();
         // The commands pay for the receipt.
         if requests.peek().is_some() && self.streams.on_bundle(sender.at, echo, now, send) {
-            for (request, after) in requests {
+            for (request, Item { after, fragment, .. }) in requests {
                 self.streams.expect(request.route.client);
-                self.deliver_after(sender.at, request, after, out);
+                match fragment {
+                    Some(it) => self.on_fragment(sender.at, &request, (it, after), out),
+                    None => self.deliver_after(sender.at, request, after, out),
+                }
             }
+        }
+    }
+
+    fn on_fragment(
+        &mut self,
+        from: Endpoint,
+        request: &ClientRequest<'_>,
+        (fragment, after): (Fragment, Option<CommandId>),
+        out: &mut dyn Outbox,
+    ) {
+        let Want::Command { session, sequence, command } = request.request.want else { return };
+        let sender = Sender { at: from, route: request.route, number: request.number };
+        let retry =
+            sender.request(Want::Command { session, sequence, command: &[] }, request.length);
+        if self.node.repeat_command(from, &retry) {
+            return;
+        }
+        let is_next = uploads::is_next(after, &self.node);
+        if !self.uploads.on_fragment(from, request, (fragment, after), is_next, self.now) {
+            let answer = if command.is_empty() { Answer::Unknown } else { Answer::Busy };
+            self.send_answer(from, self.echo(sender), answer, out);
         }
     }
 
@@ -348,7 +372,11 @@ impl<M: ThreadMachine> Member<M> {
     }
 
     fn send_busy(&mut self, to: Endpoint, echo: Echo, out: &mut dyn Outbox) {
-        if let Some(reply) = echo.write(Answer::Busy, &mut [0; DATAGRAM_BYTES as usize]) {
+        self.send_answer(to, echo, Answer::Busy, out);
+    }
+
+    fn send_answer(&mut self, to: Endpoint, echo: Echo, answer: Answer<'_>, out: &mut dyn Outbox) {
+        if let Some(reply) = echo.write(answer, &mut [0; DATAGRAM_BYTES as usize]) {
             self.send_reply(to, reply, out);
         }
     }

@@ -20,7 +20,8 @@ use crate::session::{Jobs, Session};
 /// A client of a [`Service`], for a process that is not a member.
 ///
 /// Its commands are applied in the order of the calls, with many in flight, and its clones share one
-/// thread. Each may take 10 seconds. To read, send a command that changes nothing.
+/// thread. Each may take 10 seconds. To read, send a command that changes nothing. Await the commands
+/// before the process exits, since those that are still queued end with it.
 pub struct Remote<S: Service> {
     thread: Arc<SessionThread>,
     service: PhantomData<fn() -> S>,
@@ -44,7 +45,8 @@ impl Drop for SessionThread {
 
 impl<S: Service> Remote<S> {
     /// Creates a client of some or all members, listed as for [`members`](crate::Server::members). It
-    /// finds the leader and follows changes of the members. Nothing is sent yet.
+    /// finds the leader, and moves on when those members are removed. It waits for them while they are
+    /// all down, so list several. Nothing is sent yet.
     ///
     /// # Errors
     /// If the list is malformed, none of its names resolves, or no socket is available.

@@ -1,5 +1,7 @@
 //! The datagrams of a stream. They travel like the steps of a [transfer](crate::transfer).
 
+use std::ops::Range;
+
 use coracle::internal::message::{Answer, Request, Want};
 use coracle::internal::wire::{ClientRoute, Header, Route};
 use coracle::internal::{Grant, lane_client, lane_of};
@@ -19,7 +21,7 @@ pub struct Bundle {
     charge: usize,
 }
 
-/// One command in a bundle.
+/// One command in a bundle, or a fragment of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item<'a> {
     pub sequence: u64,
@@ -27,8 +29,17 @@ pub struct Item<'a> {
     pub number: u64,
     pub reply_bytes: u16,
     pub after: Option<CommandId>,
+    pub fragment: Option<Fragment>,
     #[serde(serialize_with = "as_bytes")]
     pub command: &'a [u8],
+}
+
+/// A piece of a command that exceeds a datagram. Without bytes, it only asks for the reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fragment {
+    pub index: u8,
+    /// The length of the command.
+    pub total: u32,
 }
 
 /// Which bundles have arrived.
@@ -39,7 +50,7 @@ pub struct Receipt {
     missing: u64,
 }
 
-/// The requests in a bundle, each with its predecessor. They end at the first that is malformed or
+/// The requests in a bundle, each with its item. They end at the first that is malformed or
 /// not paid for.
 pub struct Requests<'a> {
     route: ClientRoute,
@@ -123,6 +134,24 @@ impl<'a> Item<'a> {
     }
 }
 
+impl Fragment {
+    /// A bitmap of the fragments of a command with this length.
+    pub fn all(total: usize) -> u64 {
+        let count = u32::try_from(total.div_ceil(FRAGMENT_BYTES)).unwrap_or(u32::MAX);
+        !u64::MAX.unbounded_shl(count)
+    }
+
+    /// Its place in the command.
+    pub fn range(self) -> Range<usize> {
+        let start = (usize::from(self.index) * FRAGMENT_BYTES).min(self.total as usize);
+        start..(start + FRAGMENT_BYTES).min(self.total as usize)
+    }
+
+    fn may_have(self, bytes: usize) -> bool {
+        self.total as usize <= MAX_FRAGMENTED_BYTES && (bytes == 0 || bytes == self.range().len())
+    }
+}
+
 impl Receipt {
     pub const NONE: Self = Self { newest: 0, missing: u64::MAX };
 
@@ -167,7 +196,7 @@ impl<'a> Requests<'a> {
 }
 
 impl<'a> Iterator for Requests<'a> {
-    type Item = (ClientRequest<'a>, Option<CommandId>);
+    type Item = (ClientRequest<'a>, Item<'a>);
 
     fn next(&mut self) -> Option<Self::Item> {
         self.count = self.count.checked_sub(1)?;
@@ -180,7 +209,8 @@ impl<'a> Iterator for Requests<'a> {
         }
         let ClientRoute { cluster, epoch, client } = self.route;
         let grant = Grant { client: owner(client), epoch, session: self.session };
-        Some((item.request(grant, cluster), item.after))
+        let is_valid = item.fragment.is_none_or(|it| it.may_have(item.command.len()));
+        is_valid.then(|| (item.request(grant, cluster), item))
     }
 }
 
@@ -243,6 +273,9 @@ const ITEM_CHARGE: usize = 24;
 /// A longer reply may not fit a bundle.
 pub const MAX_REPLY_BYTES: u16 = DATAGRAM_BYTES - 64;
 /// The room for items, less the longest fields of the step and of the last item.
-const ITEMS_BYTES: usize = STEP_BYTES - 13 - 44;
+const ITEMS_BYTES: usize = STEP_BYTES - 13 - 49;
+/// A longer command needs a transfer. The bitmap of its fragments would exceed a word.
+pub const MAX_FRAGMENTED_BYTES: usize = 64 * FRAGMENT_BYTES;
+const FRAGMENT_BYTES: usize = 1088;
 /// The room for replies in one datagram.
 pub const REPLIES_BYTES: usize = DATAGRAM_BYTES as usize - 80;

@@ -14,7 +14,7 @@ const GRANT: Grant = Grant { client: ClientId(77), epoch: Epoch(5), session: Ses
 /// The first command of a lane, which pays for a reply of 140 bytes.
 fn item(lane: u16, command: &[u8]) -> Item<'_> {
     let (sequence, after) = (u64::from(LANES + lane), Some((SessionId(u64::MAX), u64::MAX)));
-    Item { sequence, number: 9, reply_bytes: 140, after, command }
+    Item { sequence, number: 9, reply_bytes: 140, after, fragment: None, command }
 }
 
 /// Pushes the commands of these lanes, and returns their marks and the bundles.
@@ -119,8 +119,6 @@ fn only_a_lost_bundle_and_the_oldest_unanswered_command_are_repeated() {
     stream.clear_lost();
     stream.on_answered(marks[3], Ticks(2000));
     assert_eq!(due(&stream)[2..], [RETRY.0, RETRY.0, never]);
-    stream.restart(Ticks(2000));
-    assert_eq!(due(&stream), [Ticks(0); 5]);
 }
 
 #[test]
@@ -151,4 +149,24 @@ fn commands_pay_for_the_longest_recent_response_that_fits_a_bundle() {
     assert_eq!(answer(100, 2), (Some(74), false));
     assert_eq!(answer(1, 1065), (Some(74), true));
     assert_eq!([1136, 1137].map(|bytes| stream.reply_bytes(bytes)), [Some(1136), None]);
+}
+
+#[test]
+fn only_fragments_of_the_right_length_arrive() {
+    let most = u32::try_from(MAX_FRAGMENTED_BYTES).unwrap();
+    for (index, total, bytes, arrives) in [
+        (63, most, 1088, true),
+        (1, 1100, 12, true),
+        (0, 1100, 0, true),
+        (1, 1100, 13, false),
+        (64, most, 1, false),
+        (0, most + 1, 1088, false),
+    ] {
+        let (command, mut bundle) = (vec![7; bytes], Bundle::new(GRANT));
+        let (sequence, number, fragment) =
+            (u64::MAX, (1 << 48) - 1, Some(Fragment { index, total }));
+        bundle.push(&Item { sequence, number, reply_bytes: 1136, fragment, ..item(0, &command) });
+        let datagram = bundle.take(1, &mut [0; 1200]).unwrap().to_vec();
+        assert_eq!(unpack(&datagram, datagram.len()).1.len(), usize::from(arrives), "{fragment:?}");
+    }
 }

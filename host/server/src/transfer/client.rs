@@ -145,7 +145,13 @@ impl LongClient {
 
     /// Takes over the long command that another client has cancelled, after [`resume`](Self::resume).
     pub fn adopt(&mut self, command: Vec<u8>) {
-        self.transfer.upload = Some(Upload::exposed(command));
+        self.transfer.upload = Some(Upload::new(command));
+        self.expose();
+    }
+
+    /// Notes that its long command may take effect, since it was sent in another way.
+    pub fn expose(&mut self) {
+        self.transfer.upload.iter_mut().for_each(Upload::expose);
     }
 
     /// The bytes of the cancelled command, if it is long.

@@ -63,3 +63,24 @@ fn ordered_commands_of_4_kb_do_not_take_a_round_trip_each() {
         assert!(all.iter_mut().all(|it| matches!(outcome(it), Some(Ok(_)))));
     });
 }
+
+#[test]
+fn commands_of_a_few_datagrams_fill_a_narrow_link_and_cross_it_once() {
+    for (bytes, lost) in [(1200, 0), (4000, 0), (60_000, 0), (4000, 200)] {
+        play(move |sim| {
+            let [leader, follower] = trio(sim, &defaults());
+            let (mut writers, hop) =
+                (Writers::new(sim, follower, 256, bytes), (node(follower), node(leader)));
+            sim.set_conditions(link(10, lost));
+            sim.narrow(hop.0, hop.1, bottleneck(4, 100));
+            writers.run(sim, 3 * SECOND);
+            take_offered(sim, hop);
+            let counts = writers.run(sim, 4 * SECOND);
+            let (useful, sent) = (counts.done * bytes as u64, take_offered(sim, hop));
+            println!("{bytes} bytes, {lost} ‰ lost: {counts:?}, {useful} of {sent} bytes");
+            // The link carries 2 MB in that time.
+            assert!(useful >= if lost == 0 { 1_200_000 } else { 400_000 } && counts.failed == 0);
+            assert!(lost > 0 || sent <= useful / 10 * 15);
+        });
+    }
+}

@@ -55,8 +55,10 @@ pub struct Commands {
     expires_at: Ticks,
     /// How many of them came from each queue.
     counts: [usize; QUEUES.len()],
-    /// Their bytes, as far as they are short. The rest of a long one is paced by its transfer.
+    /// Their bytes, as far as they are short or streamed. The rest is paced by a transfer.
     short_bytes: usize,
+    /// The bytes of those with a transfer over the network. Each repeats its offer while it waits.
+    transfer_bytes: usize,
     /// The place of the command that got the last reply. The next reply is usually for its neighbour.
     answered: usize,
     window: Window,
@@ -130,6 +132,7 @@ impl Commands {
             expires_at: Ticks::NEVER,
             counts: [0; _],
             short_bytes: 0,
+            transfer_bytes: 0,
             answered: 0,
             window: Window::NEW,
             is_confirmed: false,
@@ -253,10 +256,10 @@ impl Commands {
         if (self.leader, self.is_local) != (leader, is_local) {
             (self.leader, self.is_local) = (leader, is_local);
             self.pace.follow(leader, self.now);
-            self.wide.iter_mut().for_each(|wide| wide.stream.restart(self.now));
+            self.wide.iter_mut().for_each(|wide| wide.stream.restart());
             for running in &mut self.running {
                 if let Carrier::Stream(streamed) = &mut running.carrier {
-                    streamed.resume();
+                    streamed.restart();
                 }
             }
         }
@@ -375,9 +378,18 @@ impl Commands {
             Queue::Renewals => count < RENEWALS,
             _ if !self.is_confirmed && self.needs_session(queue) => false,
             Queue::WithoutCopies => has_session || count == 0,
-            Queue::Slow => has_session && count < limit * 3 / 4 && self.has_window(),
+            Queue::Slow => {
+                has_session && count < limit * 3 / 4 && self.has_window() && self.may_transfer()
+            }
             Queue::Quick => has_session && self.has_window(),
         }
+    }
+
+    /// Whether the next slow command needs no transfer, or there is room for that.
+    fn may_transfer(&self) -> bool {
+        let next = self.queues[Queue::Slow as usize].front();
+        self.transfer_bytes < self.pace.window()
+            || next.is_none_or(|(it, _)| it.bytes.len() <= MAX_SINGLE_COMMAND || self.streams(it))
     }
 
     fn has_window(&self) -> bool {
@@ -392,13 +404,20 @@ impl Commands {
         let caller = Caller { since: caller.since.max(self.moved_at[queue as usize]), ..caller };
         self.expires_at = self.expires_at.min(caller.deadline(self.progress_at));
         self.counts[queue as usize] += 1;
-        self.short_bytes += length.min(SHORT_BYTES);
+        let has_transfer = !is_streamed && length > MAX_SINGLE_COMMAND;
+        let short_bytes = if has_transfer { SHORT_BYTES } else { length };
+        let transfer_bytes =
+            if has_transfer && !self.is_local { length.max(MIN_TRANSFER_BYTES) } else { 0 };
+        self.short_bytes += short_bytes;
+        self.transfer_bytes += transfer_bytes;
         self.running.push_back(Running {
-            carrier: Carrier::Stream(Streamed::default()),
+            carrier: Carrier::Stream(Streamed::new(if is_streamed { length } else { 0 })),
             submission,
             caller: Some(caller),
             queue,
             length,
+            short_bytes,
+            transfer_bytes,
             started_at: self.now,
             lane,
             is_blocked: false,
@@ -412,29 +431,36 @@ impl Commands {
     /// Whether the stream takes a command that has a lane.
     fn streams(&self, submission: &Submission) -> bool {
         let Some(Wide { grant, stream, .. }) = &self.wide else { return false };
-        // A bundle would only add a receipt to a lone command.
-        submission.bytes.len() <= MAX_SINGLE_COMMAND
-            && submission.epoch.is_none_or(|epoch| epoch == grant.epoch)
-            && (self.is_local || !self.is_idle() && !stream.expects_long_response())
+        let is_suitable = match submission.bytes.len() {
+            // A bundle would only add a receipt to a lone command.
+            ..=MAX_SINGLE_COMMAND => {
+                self.is_local || !self.is_idle() && !stream.expects_long_response()
+            }
+            long => !self.is_local && stream.fragments(long),
+        };
+        is_suitable && submission.epoch.is_none_or(|epoch| epoch == grant.epoch)
     }
 
     /// Gives a command to a client, which continues where the stream has left off.
     fn hand_to_client(&mut self, place: usize) {
         let running = &self.running[place];
-        let (Carrier::Stream(Streamed { copies, .. }), Some(_)) =
+        let (Carrier::Stream(Streamed { copies, is_exposed, .. }), Some(_)) =
             (&running.carrier, &running.caller)
         else {
             return;
         };
-        let (copies, mut client) =
-            (*copies, self.take_client(running.submission.kind, running.lane));
+        let (copies, is_exposed) = (*copies, *is_exposed);
+        let mut client = self.take_client(running.submission.kind, running.lane);
         let running = &mut self.running[place];
         let begun = begin(&mut client, &mut running.submission);
         client.count_sent(copies);
+        if is_exposed {
+            client.expose();
+        }
         running.carrier = Carrier::Client(client);
         match begun {
             Ok(()) => {}
-            Err(failure) if copies == 0 => {
+            Err(failure) if !is_exposed => {
                 running.finish(End::Other, Ending::Failed(failure, None));
             }
             Err(failure) => {
@@ -475,7 +501,8 @@ impl Commands {
     /// Learns from a command that has ended, and keeps its lane and its client.
     fn on_ended(&mut self, ended: Running) {
         self.counts[ended.queue as usize] -= 1;
-        self.short_bytes -= ended.length.min(SHORT_BYTES);
+        self.short_bytes -= ended.short_bytes;
+        self.transfer_bytes -= ended.transfer_bytes;
         if ended.end == End::Parked {
             self.pace.on_timeout();
         }
@@ -484,7 +511,10 @@ impl Commands {
             if ended.queue != Queue::Renewals {
                 self.pace.on_answered(ended.length, ended.started_at, self.now);
                 self.window.on_answered(response_bytes, self.now);
-                self.wide.iter_mut().for_each(|wide| wide.stream.on_response(response_bytes));
+                if let Some(Wide { stream, .. }) = &mut self.wide {
+                    stream.on_response(response_bytes);
+                    stream.on_taken(ended.length);
+                }
             }
         }
         if let (Some((grant, lane)), Some(wide)) = (ended.lane, &mut self.wide)
@@ -559,3 +589,5 @@ pub fn no_answer(limit: Ticks, leader: Option<NodeId>) -> Why {
 
 /// The most renewals in flight.
 const RENEWALS: usize = 128;
+/// What a transfer counts for at least.
+const MIN_TRANSFER_BYTES: usize = 16 << 10;

@@ -17,10 +17,11 @@ impl Loopback {
     pub fn push(&mut self, request: Outgoing<'_>) {
         let (command, bytes) = match request {
             Outgoing::Datagram(datagram) => (None, datagram),
-            Outgoing::Local(grant, Item { sequence, number, reply_bytes, after, command }) => (
-                Some((grant, Item { sequence, number, reply_bytes, after, command: &[] })),
-                command,
-            ),
+            Outgoing::Local(grant, item) => {
+                let Item { sequence, number, reply_bytes, after, fragment, command } = item;
+                let head = Item { sequence, number, reply_bytes, after, fragment, command: &[] };
+                (Some((grant, head)), command)
+            }
         };
         self.requests.push((command, bytes.len()));
         self.bytes.extend_from_slice(bytes);

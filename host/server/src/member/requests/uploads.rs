@@ -9,10 +9,12 @@ use coracle::internal::{LongReadiness, NodeInternals};
 use coracle::{ClientId, ClientRequest, StateMachine, Ticks};
 
 use super::commands::Commands;
+use super::opener::has_ended;
 use crate::datagram::Endpoint;
 use crate::limits::{MAX_UPLOADS, SHORT_BYTES, TRANSFER_BYTES};
 use crate::member::log_dropped;
 use crate::platform::HostNode;
+use crate::stream::Fragment;
 use crate::transfer::{CommandId, Offer, PART_BYTES, SPAN, TransferReply, WINDOW, part_range};
 
 pub struct Uploads {
@@ -47,7 +49,17 @@ pub struct Sender {
 
 enum State {
     Queued,
-    Granted { serial: u32, bytes: Vec<u8>, has: Vec<bool>, upto: usize },
+    Granted {
+        serial: u32,
+        bytes: Vec<u8>,
+        has: Vec<bool>,
+        upto: usize,
+    },
+    /// From a stream, with a bitmap of the fragments that have not arrived.
+    Fragments {
+        bytes: Vec<u8>,
+        missing: u64,
+    },
     Whole(Vec<u8>),
 }
 
@@ -143,10 +155,60 @@ impl Uploads {
                 }
             }
             State::Whole(_) if upload.offer.id != 0 => {}
-            State::Queued | State::Granted { .. } | State::Whole(_) => return false,
+            _ => return false,
         }
         (upload.heard_at, upload.owes_report) = (now, true);
         true
+    }
+
+    /// Stores the fragment of a command that a request holds. Returns false if there is no room, or if
+    /// it only asks for a command that is not whole.
+    pub fn on_fragment(
+        &mut self,
+        at: Endpoint,
+        request: &ClientRequest<'_>,
+        (fragment, after): (Fragment, Option<CommandId>),
+        is_next: bool,
+        now: Ticks,
+    ) -> bool {
+        let Want::Command { session, sequence, command } = request.request.want else {
+            return false;
+        };
+        let sender = Sender { at, route: request.route, number: request.number };
+        let offer =
+            Offer { id: 0, bytes: fragment.total, command: Some((session, sequence)), after };
+        let is_same = |it: &&mut Upload| it.offer == Offer { after: it.offer.after, ..offer };
+        if self.find(sender.route.client).filter(is_same).is_none() && !command.is_empty() {
+            // As in the table, commands that wait for their predecessors leave room for those.
+            let total = fragment.total as usize;
+            if self.used() + total > if is_next { TRANSFER_BYTES } else { TRANSFER_BYTES / 2 } {
+                return false;
+            }
+            let state = State::Fragments { bytes: vec![0; total], missing: Fragment::all(total) };
+            let upload = Upload { state, owes_report: false, ..Upload::new(sender, offer, now) };
+            self.insert(upload, is_next);
+        }
+        let Some(upload) = self.find(sender.route.client).filter(is_same) else { return false };
+        if sender.number >= upload.sender.number {
+            (upload.sender, upload.offer, upload.reply_bytes) = (sender, offer, request.length);
+        }
+        upload.heard_at = now;
+        let State::Fragments { bytes, missing } = &mut upload.state else { return true };
+        if command.is_empty() {
+            return false;
+        }
+        bytes[fragment.range()].copy_from_slice(command);
+        *missing &= !(1 << fragment.index);
+        if *missing == 0 {
+            upload.state = State::Whole(std::mem::take(bytes));
+        }
+        true
+    }
+
+    /// The memory that long requests take.
+    fn used(&self) -> usize {
+        let is_granted = |upload: &&Upload| !matches!(upload.state, State::Queued);
+        self.all.iter().filter(is_granted).map(|it| it.offer.bytes as usize).sum()
     }
 
     fn find(&mut self, client: ClientId) -> Option<&mut Upload> {
@@ -209,7 +271,7 @@ impl Uploads {
             let Upload { sender, offer, state, gate_id, is_deferred, .. } = upload;
             let (State::Whole(bytes), false) = (state, *is_deferred) else { return true };
             let is_long = offer.command.is_some() && bytes.len() > node.short_command_limit();
-            let is_next = !(is_long && is_waiting) && is_next(offer, node);
+            let is_next = !(is_long && is_waiting) && is_next(offer.after, node);
             let held = Held { bytes, is_next, id: gate_id };
             if offer.command.is_some() && delays(node, held) || !is_next {
                 return true;
@@ -250,9 +312,7 @@ impl Uploads {
         own: &mut Commands,
         report: Reports<'_>,
     ) -> bool {
-        let is_granted = |upload: &&Upload| !matches!(upload.state, State::Queued);
-        let mut used: usize =
-            self.all.iter().filter(is_granted).map(|it| it.offer.bytes as usize).sum();
+        let mut used = self.used();
         let mut free = TRANSFER_BYTES.max(2 * self.limit).saturating_sub(used);
         let (mut readiness, mut has_whole) = (None, false);
         self.all.retain_mut(|upload| {
@@ -275,7 +335,7 @@ impl Uploads {
                 report(upload.sender, TransferReply::Refused { limit, by }, &[]);
                 return false;
             }
-            if used + total <= EARLY_BYTES || free > 0 && is_next(&upload.offer, node) {
+            if used + total <= EARLY_BYTES || free > 0 && is_next(upload.offer.after, node) {
                 if total <= free {
                     used += total;
                     let Sender { route, number, .. } = upload.sender;
@@ -314,6 +374,7 @@ impl Upload {
 
     fn report(&self, window: u16, moved: u64, report: Reports<'_>) {
         match &self.state {
+            State::Fragments { .. } => {}
             State::Queued => report(self.sender, TransferReply::Queued { moved }, &[]),
             State::Whole(_) => report(self.sender, TransferReply::Complete { moved }, &[]),
             State::Granted { serial, has, upto, .. } => {
@@ -346,8 +407,12 @@ impl Sender {
     }
 }
 
-pub fn is_next<M: StateMachine>(offer: &Offer, node: &HostNode<M>) -> bool {
-    offer.after.is_none_or(|(session, sequence)| node.has_proposed(session, sequence))
+/// Whether a command may be proposed: its predecessor is in the log, or can no longer take effect.
+pub fn is_next<M: StateMachine>(after: Option<CommandId>, node: &HostNode<M>) -> bool {
+    let epoch = node.raft().hard_state().epoch;
+    after.is_none_or(|(session, sequence)| {
+        node.has_proposed(session, sequence) || has_ended(node, epoch, session)
+    })
 }
 
 /// The parts that all clients together may have in flight, unless there are more clients.

@@ -46,9 +46,9 @@ impl Upload {
         }
     }
 
-    /// An upload that another client may have completed.
-    pub fn exposed(bytes: Vec<u8>) -> Self {
-        Self { is_exposed: true, ..Self::new(bytes) }
+    /// Notes that another client or a stream may have completed it.
+    pub const fn expose(&mut self) {
+        self.is_exposed = true;
     }
 
     pub fn bytes(&self) -> &[u8] {

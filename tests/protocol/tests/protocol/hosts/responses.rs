@@ -81,12 +81,12 @@ fn a_trim_keeps_short_responses_and_the_newest_that_fit_the_budget() {
 
 #[test]
 fn a_burst_of_responses_is_kept_only_for_a_while() {
-    let mut limits = LongLimits::new(30_000, 2000);
+    let mut limits = LongLimits::new(30_000, 1025);
     limits.grace = Ticks(4 * HEARTBEAT);
     let mut cluster = formed([Program { limits: Some(limits), ..HOST }; 3]);
     cluster.inquire();
     let sessions = [1, 2, 3].map(|client| (client, cluster.session(client)));
-    let ask = |cluster: &mut Cluster| sessions.map(|session| respond(cluster, session, 1, 2000));
+    let ask = |cluster: &mut Cluster| sessions.map(|session| respond(cluster, session, 1, 1025));
     for _ in 0..2 {
         assert_eq!(ask(&mut cluster), [Said::Applied, Said::Applied, Said::Applied]);
     }

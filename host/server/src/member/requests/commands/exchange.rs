@@ -40,7 +40,9 @@ impl Commands {
             return Ticks::NEVER;
         };
         let first = stream.first_repeat(oldest.started_at);
-        if first > self.now {
+        if first == Ticks(0) {
+            return self.now;
+        } else if first > self.now {
             return first.min(stream.deadline());
         }
         let ranks = Ranks::of(&self.running);
@@ -78,7 +80,7 @@ impl Commands {
         let after = after.flatten().filter(|after| Some(*after) != own);
         match &mut running.carrier {
             _ if running.is_blocked => {}
-            Carrier::Stream(_) => self.push(place, after, send),
+            Carrier::Stream(_) => while self.push(place, after, send) {},
             Carrier::Client(client) => {
                 client.order_after(after);
                 running.poll_client(&mut |datagram| send(Outgoing::Datagram(datagram)));
@@ -86,24 +88,27 @@ impl Commands {
         }
     }
 
-    /// Gives the stream the next copy of a command, if that is due and the window has room.
-    fn push(&mut self, place: usize, after: Option<CommandId>, send: Sink<'_>) {
+    /// Gives the stream a command or its next fragment, if that is due and the window has room. Returns
+    /// whether more of it is due.
+    fn push(&mut self, place: usize, after: Option<CommandId>, send: Sink<'_>) -> bool {
         let has_room = self.may_send() || self.is_urgent(&self.running[place]);
         let (running, now) = (&mut self.running[place], self.now);
         let (Carrier::Stream(streamed), Some((grant, lane)), Some(Wide { stream, .. })) =
             (&mut running.carrier, running.lane, &mut self.wide)
         else {
-            return;
+            return false;
         };
         if !has_room || streamed.due_at().is_none_or(|at| at > now) {
-            return;
+            return false;
         }
+        let (fragment, command) = streamed.next(&running.submission.bytes, self.is_local);
         let item = Item {
             sequence: lane.sequence(),
-            number: streamed.number(lane) + 1,
+            number: streamed.number(lane),
             reply_bytes: stream.reply_bytes(streamed.reply_bytes).unwrap_or_default(),
             after,
-            command: &running.submission.bytes,
+            fragment,
+            command,
         };
         streamed.on_sent(if self.is_local {
             send(Outgoing::Local(grant, item));
@@ -111,12 +116,15 @@ impl Commands {
         } else {
             stream.push(&item, streamed.repeats, now, &mut |it| send(Outgoing::Datagram(it)))
         });
+        streamed.due_at().is_some()
     }
 
     /// Makes the commands due that the stream wants to repeat.
     pub(super) fn repeat_lost(&mut self) {
         let (Some(Wide { stream, .. }), now) = (&mut self.wide, self.now) else { return };
-        if self.running.iter().all(|running| running.mark().is_none()) {
+        let waits =
+            |it: &Running| matches!(&it.carrier, Carrier::Stream(it) if it.needs_receipts());
+        if !self.running.iter().any(waits) {
             stream.rest();
         }
         stream.tell_time(now);
@@ -124,12 +132,12 @@ impl Commands {
             let ranks = Ranks::of(&self.running);
             for (place, running) in self.running.iter_mut().enumerate() {
                 let is_due = |mark: &_| stream.repeats_at(*mark, ranks.at(place)) <= now;
-                if let Carrier::Stream(streamed) = &mut running.carrier
-                    && let Some(mark) = streamed.mark().filter(is_due)
-                {
+                let Carrier::Stream(streamed) = &mut running.carrier else { continue };
+                if let Some(mark) = streamed.mark().filter(is_due) {
                     streamed.repeats = stream.on_repeat(mark, now);
                     streamed.repeat();
                 }
+                streamed.repeat_fragments(stream);
             }
         }
         stream.clear_lost();

@@ -108,7 +108,7 @@ impl Commands {
             return Verdict::Stale;
         }
         let mark = streamed.mark();
-        let is_awaited = mark.is_some() && echo.number == streamed.number(lane);
+        let is_awaited = streamed.is_under_way() && echo.number == streamed.number(lane);
         match answer {
             Answer::Applied { entry, response } if echo.route.epoch == grant.epoch => {
                 streamed.on_answered();

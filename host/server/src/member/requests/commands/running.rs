@@ -21,6 +21,9 @@ pub struct Running {
     pub caller: Option<Caller>,
     pub queue: Queue,
     pub length: usize,
+    /// What it counts for in the two windows.
+    pub short_bytes: usize,
+    pub transfer_bytes: usize,
     pub started_at: Ticks,
     /// Its place in a wide session.
     pub lane: Option<(Grant, Lane)>,
@@ -31,7 +34,7 @@ pub struct Running {
 
 /// What sends a command.
 pub enum Carrier {
-    /// The stream takes short commands in lanes.
+    /// The stream takes most commands in lanes.
     Stream(Streamed),
     /// A client takes the others, and those that end otherwise than with a response in a bundle.
     Client(LongClient),
