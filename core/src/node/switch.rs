@@ -74,7 +74,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Lets a cluster that this node founds from a backup begin with wide sessions, as any new one.
     pub(super) fn widen_if_unused(&mut self) {
         if self.switch.is_allowed && self.sessions.len() == 0 {
-            self.sessions.limit_lanes(Index::ZERO, MAX_LANES);
+            self.sessions.limit_lanes(Index::ZERO, self.max_lanes());
         }
     }
 
@@ -249,7 +249,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let confirmed = &self.switch.confirmed;
         let (unsure, first) = self.raft.others_but(|member| confirmed.contains(&member));
         if first.is_none() {
-            return self.propose_lanes(MAX_LANES);
+            return self.propose_lanes(self.max_lanes());
         }
         let now = self.raft.now();
         if now >= self.switch.ask_at {
@@ -258,6 +258,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             self.send_signal(Signal::WideQuestion, unsure);
         }
         false
+    }
+
+    /// The limit on the lanes of all sessions.
+    fn max_lanes(&self) -> usize {
+        self.sessions.max_len().saturating_mul(LANES_PER_SESSION).max(MIN_LANES)
     }
 
     fn shrink(&mut self) -> bool {
@@ -304,8 +309,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 }
 
-/// The limit on the lanes of all sessions. A lane keeps a response of up to 1 KiB.
-const MAX_LANES: usize = 1 << 18;
+/// As many as a host's client uses. A lane keeps a response of up to 1 KiB.
+const LANES_PER_SESSION: usize = 256;
+const MIN_LANES: usize = 1 << 15;
 /// How long an operator waits for the members' answers, in minimum election timeouts.
 const ASKING_TIMEOUTS: u64 = 4;
 /// How long a leader pursues a goal that nobody renews.

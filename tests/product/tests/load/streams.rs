@@ -1,5 +1,9 @@
 //! Writers at a follower, whose commands cross a narrow or a lossy link to the leader.
 
+use coracle::NodeId;
+use coracle_devices::network::LinkConditions;
+use coracle_devices::queue::Micros;
+use coracle_machines::store::Response;
 use coracle_server::internal::encoding::decode;
 use coracle_store::Change;
 use coracle_store::internal::direct;
@@ -83,4 +87,40 @@ fn commands_of_a_few_datagrams_fill_a_narrow_link_and_cross_it_once() {
             assert!(lost > 0 || sent <= useful / 10 * 15);
         });
     }
+}
+
+#[test]
+fn commands_of_all_lengths_keep_their_order_through_loss_and_changes_of_leader() {
+    play(|sim| {
+        let [_, id] = trio(sim, &defaults());
+        let mut client = sim.client(&[1, 2, 3]);
+        client.change(&Change::new().set("last", "0").set("key", vec![7; 80_000])).unwrap();
+        let handle = sim.handle(id).unwrap();
+        sim.set_conditions(LinkConditions { jitter: Micros(2000), doubled: 100, ..link(2, 150) });
+        let mut all = Vec::new();
+        for number in 1..=600_usize {
+            let length = if number % 100 == 1 { 60_000 + 40 * number } else { number * 997 % 5000 };
+            let change = Change::new().if_value("last", (number - 1).to_string());
+            let change = change.set("last", number.to_string()).set("key", vec![7; length]);
+            let bytes = direct::encode_change(&change, None).unwrap();
+            all.push(handle.begin_command(&decode(&bytes).unwrap()));
+            if number % 100 == 0 {
+                sim.serve_handles(id);
+                sim.sleep(SECOND / 5);
+                let next = u32::try_from(number / 100 % 3 + 1).unwrap();
+                // Under this loss a handover may fail, and still end the term.
+                let _or_election = client.session().transfer(Some(NodeId(next)));
+            }
+        }
+        for mut pending in all {
+            let outcome = loop {
+                match outcome(&mut pending) {
+                    Some(outcome) => break outcome,
+                    None => sim.sleep(SECOND / 100),
+                }
+            };
+            assert_eq!(outcome, Ok(Response::Done));
+        }
+        assert!(term(sim).0 > 4);
+    });
 }

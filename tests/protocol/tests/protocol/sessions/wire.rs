@@ -104,7 +104,7 @@ fn the_entries_of_the_switch_and_of_an_opening_are_fixed() {
     let raft = servers.nodes.node(0).raft();
     let mut entries = (1..closed.0).filter_map(|index| raft.entry(coracle::Index(index)));
     let switch = entries.find(|entry| session_switch(entry) == Some(true)).unwrap();
-    assert_eq!((switch.level, switch.data), (LONG_LEVEL, [2, 0x80, 0x80, 16].as_slice()));
+    assert_eq!((switch.level, switch.data), (LONG_LEVEL, [2, 0x80, 0x80, 2].as_slice()));
     let opening = raft.entry(raft.last().index).unwrap();
     let rest = [16, 2, 9, u8::try_from(closed.0).unwrap(), 0];
     let data = [[3].as_slice(), &grant.client.0.to_le_bytes(), &rest].concat();
