@@ -185,8 +185,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             self.pending.on_applied(entry, self.sessions.sender(session, sequence), &effect);
         }
         #[cfg(feature = "alloc")]
-        if let (Some(_), Effect::Done(response)) = (session, &effect) {
-            self.count_response(response);
+        match (session, &effect) {
+            (Some(_), Effect::Done(response)) => self.count_response(response),
+            (_, Effect::None) => self.long.has_work |= self.keeps_burst(),
+            _ => {}
         }
         match effect {
             Effect::Done(response) => Some(Event::Applied { entry, response }),

@@ -67,8 +67,8 @@ pub(super) struct Long {
     wants_trim: bool,
     trim: Option<EntryId>,
     burst: Burst,
-    /// When to trim again, after a trim that has spared a burst.
-    trim_at: Option<Ticks>,
+    /// When to trim again, if the last trim has spared a burst.
+    trim_at: Ticks,
     gate: Gate,
     signals: Signals,
 }
@@ -270,11 +270,16 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
+    /// Whether the last trim has left more than this node would keep for long.
+    pub(super) const fn keeps_burst(&self) -> bool {
+        self.long.is_allowed() && self.sessions.long.kept() > self.long.limits.response_bytes
+    }
+
     /// Proposes a trim. If that is not possible now, the next response asks again.
     fn propose_trim(&mut self) -> bool {
         let is_awaited = self.long.trim.is_some_and(|entry| self.raft.is_awaited(entry));
         let now = self.raft.now();
-        let is_due = self.long.trim_at.take_if(|at| *at <= now && !is_awaited).is_some();
+        let is_due = self.keeps_burst() && self.long.trim_at <= now;
         if !(core::mem::take(&mut self.long.wants_trim) || is_due)
             || is_awaited
             || self.raft.role() != RoleName::Leader
@@ -287,7 +292,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let coming = self.raft.last().index.0.saturating_sub(self.raft.applied().0);
         let burst = self.long.burst.bytes(coming, grace, now);
         let budget = burst.min(response_bytes.saturating_mul(16)).max(response_bytes);
-        self.long.trim_at = (budget > response_bytes).then(|| now.plus(grace));
+        self.long.trim_at = now.plus(grace);
         let trim = Piece::Trim { budget };
         self.long.trim = self.raft.propose_at_level(LONG_LEVEL, |space| trim.write(space)).ok();
         self.long.trim.is_some()
@@ -297,7 +302,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     pub(super) fn advance_long(&mut self) -> bool {
         let has_output = self.propose_parts() | self.propose_trim() | self.announce_commits();
         self.long.has_work =
-            self.long.run.is_some() || self.long.trim_at.is_some() || !self.long.signals.is_idle();
+            self.long.run.is_some() || self.keeps_burst() || !self.long.signals.is_idle();
         has_output
     }
 }

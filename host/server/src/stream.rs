@@ -40,6 +40,7 @@ pub struct Stream {
     is_response_long: bool,
     /// The longest command that this leader has taken.
     taken_bytes: usize,
+    moved: u64,
     /// When the last receipt came or the timer last fired, and how often it has since.
     waits_since: Ticks,
     timeouts: u32,
@@ -89,6 +90,7 @@ impl Stream {
             response_bytes: SHORT_RESPONSE_BYTES,
             is_response_long: false,
             taken_bytes: 0,
+            moved: 0,
             waits_since: Ticks(0),
             timeouts: 0,
             may_probe: false,
@@ -130,6 +132,20 @@ impl Stream {
     /// Notes that the leader has taken a command of this length.
     pub fn on_taken(&mut self, bytes: usize) {
         self.taken_bytes = self.taken_bytes.max(bytes);
+    }
+
+    /// Notes that a long command has failed, so that the leader's limit may have fallen.
+    pub const fn on_refused(&mut self) {
+        self.taken_bytes = 0;
+    }
+
+    /// Takes the count of the parts that the leader has appended. Returns whether it has grown.
+    pub const fn on_moved(&mut self, moved: u64) -> bool {
+        let has_grown = moved > self.moved;
+        if has_grown {
+            self.moved = moved;
+        }
+        has_grown
     }
 
     /// Whether to send a long command in fragments. The first of its length needs a transfer, which

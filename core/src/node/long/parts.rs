@@ -129,7 +129,8 @@ pub(in crate::node) struct LongState {
     term: Term,
     /// Sessions whose last response was dropped, with its sequence number.
     forgotten: Vec<(SessionId, u64)>,
-    /// The bytes of long responses since the last trim. It is not replicated.
+    /// The bytes of long responses that the last trim has kept, and of those since. Snapshots omit them.
+    kept: usize,
     untrimmed: usize,
 }
 
@@ -140,6 +141,10 @@ impl LongState {
 
     pub(super) const fn last_index(&self) -> Index {
         self.last_index
+    }
+
+    pub(super) const fn kept(&self) -> usize {
+        self.kept
     }
 
     /// Counts a response, and returns the bytes of long ones since the last trim.
@@ -280,12 +285,14 @@ fn trim<R: Clone + Serialize, const SESSIONS: usize>(
     long.sort_unstable();
     let mut forgotten = core::mem::take(&mut sessions.long.forgotten);
     forgotten.retain(|(id, _)| sessions.client(*id).is_some());
-    let mut kept = 0_usize;
+    let (mut sum, mut kept) = (0_usize, 0);
     for (_, command, bytes) in long {
-        kept = kept.saturating_add(bytes);
-        if kept > budget && sessions.drop_response(command) {
+        sum = sum.saturating_add(bytes);
+        if sum <= budget {
+            kept = sum;
+        } else if sessions.drop_response(command) {
             forgotten.push(command);
         }
     }
-    (sessions.long.forgotten, sessions.long.untrimmed) = (forgotten, 0);
+    (sessions.long.forgotten, sessions.long.kept, sessions.long.untrimmed) = (forgotten, kept, 0);
 }

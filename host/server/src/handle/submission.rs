@@ -108,6 +108,11 @@ impl Submission {
         }
     }
 
+    /// The bytes that must reach the leader.
+    pub(crate) fn length(&self) -> usize {
+        self.long.as_ref().unwrap_or(&self.bytes).len()
+    }
+
     /// Marks a command that [needs no copies](coracle::StateMachine::needs_copies), so that a
     /// session can be opened for it while the cluster has too few.
     pub const fn without_copies(mut self) -> Self {

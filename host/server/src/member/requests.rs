@@ -187,8 +187,10 @@ impl<M: ThreadMachine> Member<M> {
         after: Option<CommandId>,
         out: &mut dyn Outbox,
     ) -> bool {
-        let Want::Command { command, .. } = request.request.want else { return false };
-        let is_next = uploads::is_next(after, &self.node);
+        let Want::Command { session, sequence, command } = request.request.want else {
+            return false;
+        };
+        let is_next = uploads::is_next(Some((session, sequence)), after, &self.node);
         if !self.is_leading(request) {
             return false;
         }
@@ -258,7 +260,7 @@ impl<M: ThreadMachine> Member<M> {
                     let want = Want::Command { session, sequence, command: &[] };
                     self.node.repeat_command(from, &sender.request(want, usize::MAX))
                 });
-                let is_next = uploads::is_next(offer.after, &self.node);
+                let is_next = uploads::is_next(offer.command, offer.after, &self.node);
                 if !is_known && !self.uploads.on_offer(sender, offer, is_next, now) {
                     self.send_busy(from, self.echo(sender), out);
                 }
@@ -304,7 +306,7 @@ impl<M: ThreadMachine> Member<M> {
         if self.node.repeat_command(from, &retry) {
             return;
         }
-        let is_next = uploads::is_next(after, &self.node);
+        let is_next = uploads::is_next(Some((session, sequence)), after, &self.node);
         if !self.uploads.on_fragment(from, request, (fragment, after), is_next, self.now) {
             let answer = if command.is_empty() { Answer::Unknown } else { Answer::Busy };
             self.send_answer(from, self.echo(sender), answer, out);

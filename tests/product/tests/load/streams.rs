@@ -5,6 +5,7 @@ use coracle_devices::network::LinkConditions;
 use coracle_devices::queue::Micros;
 use coracle_machines::store::Response;
 use coracle_server::internal::encoding::decode;
+use coracle_server::internal::{HandleInternals, Submission, Submitted};
 use coracle_store::Change;
 use coracle_store::internal::direct;
 
@@ -122,5 +123,26 @@ fn commands_of_all_lengths_keep_their_order_through_loss_and_changes_of_leader()
             assert_eq!(outcome, Ok(Response::Done));
         }
         assert!(term(sim).0 > 4);
+    });
+}
+
+#[test]
+fn fragments_that_keep_arriving_do_not_time_out() {
+    play(|sim| {
+        let [leader, follower] = trio(sim, &defaults());
+        let handle = sim.handle(follower).unwrap();
+        let bytes =
+            direct::encode_change(&Change::new().set("key", vec![7; 60_000]), None).unwrap();
+        let mut client = sim.client(&[1, 2, 3]);
+        client.change(&Change::new().set("key", vec![7; 2000])).unwrap();
+        let run = |limit| {
+            let mut pending = handle.submit(Submission::new(bytes.clone()).within(limit));
+            sim.serve_handles(follower);
+            sim.sleep(5 * SECOND);
+            assert!(matches!(outcome(&mut pending), Some(Ok(Submitted::Applied { .. }))));
+        };
+        run(SECOND);
+        sim.narrow(node(follower), node(leader), bottleneck(1, 100));
+        run(SECOND / 4);
     });
 }

@@ -55,10 +55,10 @@ pub struct Commands {
     expires_at: Ticks,
     /// How many of them came from each queue.
     counts: [usize; QUEUES.len()],
-    /// Their bytes, as far as they are short or streamed. The rest is paced by a transfer.
+    /// Their bytes, as far as they are short.
     short_bytes: usize,
-    /// The bytes of those with a transfer over the network. Each repeats its offer while it waits.
-    transfer_bytes: usize,
+    /// The bytes of the long ones that cross the network.
+    long_bytes: usize,
     /// The place of the command that got the last reply. The next reply is usually for its neighbour.
     answered: usize,
     window: Window,
@@ -132,7 +132,7 @@ impl Commands {
             expires_at: Ticks::NEVER,
             counts: [0; _],
             short_bytes: 0,
-            transfer_bytes: 0,
+            long_bytes: 0,
             answered: 0,
             window: Window::NEW,
             is_confirmed: false,
@@ -379,17 +379,17 @@ impl Commands {
             _ if !self.is_confirmed && self.needs_session(queue) => false,
             Queue::WithoutCopies => has_session || count == 0,
             Queue::Slow => {
-                has_session && count < limit * 3 / 4 && self.has_window() && self.may_transfer()
+                has_session && count < limit * 3 / 4 && self.has_window() && self.has_long_window()
             }
             Queue::Quick => has_session && self.has_window(),
         }
     }
 
-    /// Whether the next slow command needs no transfer, or there is room for that.
-    fn may_transfer(&self) -> bool {
+    /// Whether the next slow command is short, or there is room for a long one.
+    fn has_long_window(&self) -> bool {
         let next = self.queues[Queue::Slow as usize].front();
-        self.transfer_bytes < self.pace.window()
-            || next.is_none_or(|(it, _)| it.bytes.len() <= MAX_SINGLE_COMMAND || self.streams(it))
+        self.long_bytes < self.pace.window()
+            || next.is_none_or(|(it, _)| it.length() <= MAX_SINGLE_COMMAND)
     }
 
     fn has_window(&self) -> bool {
@@ -397,27 +397,27 @@ impl Commands {
     }
 
     fn start(&mut self, queue: Queue, submission: Submission, caller: Caller) {
-        let length = submission.bytes.len();
+        let length = submission.length();
         let wide = self.wide.as_mut().filter(|_| submission.kind.is_new_command());
         let lane = wide.and_then(|wide| Some((wide.grant, wide.lanes.take()?)));
         let is_streamed = lane.is_some() && self.streams(&submission);
         let caller = Caller { since: caller.since.max(self.moved_at[queue as usize]), ..caller };
         self.expires_at = self.expires_at.min(caller.deadline(self.progress_at));
         self.counts[queue as usize] += 1;
-        let has_transfer = !is_streamed && length > MAX_SINGLE_COMMAND;
-        let short_bytes = if has_transfer { SHORT_BYTES } else { length };
-        let transfer_bytes =
-            if has_transfer && !self.is_local { length.max(MIN_TRANSFER_BYTES) } else { 0 };
-        self.short_bytes += short_bytes;
-        self.transfer_bytes += transfer_bytes;
+        let long_bytes = match length {
+            _ if self.is_local || length <= MAX_SINGLE_COMMAND => 0,
+            _ if is_streamed => length,
+            _ => length.max(MIN_TRANSFER_BYTES),
+        };
+        self.short_bytes += length.min(SHORT_BYTES);
+        self.long_bytes += long_bytes;
         self.running.push_back(Running {
             carrier: Carrier::Stream(Streamed::new(if is_streamed { length } else { 0 })),
             submission,
             caller: Some(caller),
             queue,
             length,
-            short_bytes,
-            transfer_bytes,
+            long_bytes,
             started_at: self.now,
             lane,
             is_blocked: false,
@@ -501,8 +501,8 @@ impl Commands {
     /// Learns from a command that has ended, and keeps its lane and its client.
     fn on_ended(&mut self, ended: Running) {
         self.counts[ended.queue as usize] -= 1;
-        self.short_bytes -= ended.short_bytes;
-        self.transfer_bytes -= ended.transfer_bytes;
+        self.short_bytes -= ended.length.min(SHORT_BYTES);
+        self.long_bytes -= ended.long_bytes;
         if ended.end == End::Parked {
             self.pace.on_timeout();
         }
@@ -511,15 +511,17 @@ impl Commands {
             if ended.queue != Queue::Renewals {
                 self.pace.on_answered(ended.length, ended.started_at, self.now);
                 self.window.on_answered(response_bytes, self.now);
-                if let Some(Wide { stream, .. }) = &mut self.wide {
-                    stream.on_response(response_bytes);
-                    stream.on_taken(ended.length);
-                }
+                self.wide.iter_mut().for_each(|wide| wide.stream.on_response(response_bytes));
             }
         }
         if let (Some((grant, lane)), Some(wide)) = (ended.lane, &mut self.wide)
             && grant == wide.grant
         {
+            match ended.end {
+                End::Answered(_) => wide.stream.on_taken(ended.length),
+                End::Other if ended.length > MAX_SINGLE_COMMAND => wide.stream.on_refused(),
+                End::Other | End::Expired | End::Parked => {}
+            }
             let number = match &ended.carrier {
                 Carrier::Stream(streamed) => streamed.number(lane),
                 Carrier::Client(client) => client.last_number(),
@@ -589,5 +591,5 @@ pub fn no_answer(limit: Ticks, leader: Option<NodeId>) -> Why {
 
 /// The most renewals in flight.
 const RENEWALS: usize = 128;
-/// What a transfer counts for at least.
+/// What a transfer counts for at least, since it repeats a padded offer while it waits.
 const MIN_TRANSFER_BYTES: usize = 16 << 10;

@@ -181,7 +181,7 @@ impl Uploads {
         if self.find(sender.route.client).filter(is_same).is_none() && !command.is_empty() {
             // As in the table, commands that wait for their predecessors leave room for those.
             let total = fragment.total as usize;
-            if self.used() + total > if is_next { TRANSFER_BYTES } else { TRANSFER_BYTES / 2 } {
+            if self.used() + total > if is_next { self.budget() } else { self.budget() / 2 } {
                 return false;
             }
             let state = State::Fragments { bytes: vec![0; total], missing: Fragment::all(total) };
@@ -193,7 +193,10 @@ impl Uploads {
             (upload.sender, upload.offer, upload.reply_bytes) = (sender, offer, request.length);
         }
         upload.heard_at = now;
-        let State::Fragments { bytes, missing } = &mut upload.state else { return true };
+        let State::Fragments { bytes, missing } = &mut upload.state else {
+            upload.owes_report |= command.is_empty();
+            return true;
+        };
         if command.is_empty() {
             return false;
         }
@@ -203,6 +206,10 @@ impl Uploads {
             upload.state = State::Whole(std::mem::take(bytes));
         }
         true
+    }
+
+    fn budget(&self) -> usize {
+        TRANSFER_BYTES.max(2 * self.limit)
     }
 
     /// The memory that long requests take.
@@ -271,7 +278,7 @@ impl Uploads {
             let Upload { sender, offer, state, gate_id, is_deferred, .. } = upload;
             let (State::Whole(bytes), false) = (state, *is_deferred) else { return true };
             let is_long = offer.command.is_some() && bytes.len() > node.short_command_limit();
-            let is_next = !(is_long && is_waiting) && is_next(offer.after, node);
+            let is_next = !(is_long && is_waiting) && is_next(offer.command, offer.after, node);
             let held = Held { bytes, is_next, id: gate_id };
             if offer.command.is_some() && delays(node, held) || !is_next {
                 return true;
@@ -313,7 +320,7 @@ impl Uploads {
         report: Reports<'_>,
     ) -> bool {
         let mut used = self.used();
-        let mut free = TRANSFER_BYTES.max(2 * self.limit).saturating_sub(used);
+        let mut free = self.budget().saturating_sub(used);
         let (mut readiness, mut has_whole) = (None, false);
         self.all.retain_mut(|upload| {
             let (State::Queued, total) = (&upload.state, upload.offer.bytes as usize) else {
@@ -335,7 +342,9 @@ impl Uploads {
                 report(upload.sender, TransferReply::Refused { limit, by }, &[]);
                 return false;
             }
-            if used + total <= EARLY_BYTES || free > 0 && is_next(upload.offer.after, node) {
+            if used + total <= EARLY_BYTES
+                || free > 0 && is_next(upload.offer.command, upload.offer.after, node)
+            {
                 if total <= free {
                     used += total;
                     let Sender { route, number, .. } = upload.sender;
@@ -407,12 +416,16 @@ impl Sender {
     }
 }
 
-/// Whether a command may be proposed: its predecessor is in the log, or can no longer take effect.
-pub fn is_next<M: StateMachine>(after: Option<CommandId>, node: &HostNode<M>) -> bool {
+/// Whether a command may be proposed: its predecessor is in the log, or it will only be told that its
+/// own session has ended.
+pub fn is_next<M: StateMachine>(
+    command: Option<CommandId>,
+    after: Option<CommandId>,
+    node: &HostNode<M>,
+) -> bool {
     let epoch = node.raft().hard_state().epoch;
-    after.is_none_or(|(session, sequence)| {
-        node.has_proposed(session, sequence) || has_ended(node, epoch, session)
-    })
+    after.is_none_or(|(session, sequence)| node.has_proposed(session, sequence))
+        || command.is_some_and(|(session, _)| has_ended(node, epoch, session))
 }
 
 /// The parts that all clients together may have in flight, unless there are more clients.

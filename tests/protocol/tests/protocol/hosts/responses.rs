@@ -90,6 +90,8 @@ fn a_burst_of_responses_is_kept_only_for_a_while() {
     for _ in 0..2 {
         assert_eq!(ask(&mut cluster), [Said::Applied, Said::Applied, Said::Applied]);
     }
+    cluster.elect(1);
+    cluster.elect(0);
     (0..16).for_each(|_| cluster.pass(HEARTBEAT));
     assert_eq!(ask(&mut cluster), [Said::Expired, Said::Expired, Said::Applied]);
 }

@@ -102,6 +102,10 @@ impl Commands {
             return false;
         }
         let (fragment, command) = streamed.next(&running.submission.bytes, self.is_local);
+        // The window opens for a later fragment only as earlier ones arrive.
+        if streamed.advances(fragment) {
+            self.progress_at = now;
+        }
         let item = Item {
             sequence: lane.sequence(),
             number: streamed.number(lane),

@@ -11,7 +11,7 @@ use crate::handle::request::Ending;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::CLUSTER;
 use crate::stream::{Replies, stream_client};
-use crate::transfer::Echo;
+use crate::transfer::{Echo, TransferReply};
 
 /// What a reply means for a command in the stream.
 enum Verdict {
@@ -106,6 +106,13 @@ impl Commands {
         let is_copy = echo.route.cluster == CLUSTER && streamed.has_sent(lane, echo.number);
         if !is_copy || running.caller.is_none() {
             return Verdict::Stale;
+        }
+        // It waits behind other long commands.
+        if let Some((TransferReply::Complete { moved }, _)) = TransferReply::read(&answer) {
+            if wide.stream.on_moved(moved) {
+                self.progress_at = self.now;
+            }
+            return Verdict::Taken;
         }
         let mark = streamed.mark();
         let is_awaited = streamed.is_under_way() && echo.number == streamed.number(lane);

@@ -21,9 +21,8 @@ pub struct Running {
     pub caller: Option<Caller>,
     pub queue: Queue,
     pub length: usize,
-    /// What it counts for in the two windows.
-    pub short_bytes: usize,
-    pub transfer_bytes: usize,
+    /// What it counts for among the long commands.
+    pub long_bytes: usize,
     pub started_at: Ticks,
     /// Its place in a wide session.
     pub lane: Option<(Grant, Lane)>,

@@ -36,6 +36,7 @@ struct Fragments {
     total: u32,
     /// A bitmap of those to send.
     due: u64,
+    furthest: u8,
     /// The bundle in which each was last sent, or zero.
     bundles: Vec<u64>,
 }
@@ -44,7 +45,12 @@ impl Streamed {
     pub fn new(length: usize) -> Self {
         let fragments = (length > MAX_SINGLE_COMMAND).then(|| {
             let (total, due) = (u32::try_from(length).unwrap_or(u32::MAX), Fragment::all(length));
-            Box::new(Fragments { total, due, bundles: vec![0; due.count_ones() as usize] })
+            Box::new(Fragments {
+                total,
+                due,
+                furthest: 0,
+                bundles: vec![0; due.count_ones() as usize],
+            })
         });
         let (copies, repeats, pauses, reply_bytes, is_exposed) = Default::default();
         Self { state: State::Due, copies, repeats, pauses, reply_bytes, is_exposed, fragments }
@@ -96,6 +102,18 @@ impl Streamed {
         let index = u8::try_from(fragments.due.trailing_zeros()).unwrap_or(u8::MAX);
         let fragment = Fragment { index, total: fragments.total };
         (Some(fragment), &command[fragment.range()])
+    }
+
+    /// Whether this fragment is further into the command than any before it.
+    pub fn advances(&mut self, fragment: Option<Fragment>) -> bool {
+        let (Some(fragments), Some(fragment)) = (&mut self.fragments, fragment) else {
+            return false;
+        };
+        let is_new = fragment.index > fragments.furthest && !fragment.range().is_empty();
+        if is_new {
+            fragments.furthest = fragment.index;
+        }
+        is_new
     }
 
     /// Notes where the stream has put what [`next`](Self::next) returned.
