@@ -76,6 +76,7 @@ const LONG: &[(&str, &str)] = &[
     ("tests/measure lagging --only 60MB,600MB,small,2GiB", BY_HAND),
     ("tests/measure loss --write", BY_HAND),
     ("tests/measure lossy --earlier PROGRAM --write", BY_HAND),
+    ("tests/measure openraft", BY_HAND),
     ("tests/measure profile-model", BY_HAND),
     ("tests/measure profiles --write", BY_HAND),
     ("tests/measure service MANAGER FAILOVERS", BY_HAND),
