@@ -17,6 +17,10 @@ pub struct Timer {
     descriptor: OwnedFd,
     /// When it will fire or has fired; [`Ticks::NEVER`] before its first use.
     armed: Ticks,
+    /// The latest deadline that was asked for.
+    asked: Ticks,
+    /// When a deadline last passed before it was replaced.
+    reached_at: Ticks,
     /// System calls since the last `take_calls`.
     calls: u64,
 }
@@ -27,7 +31,13 @@ impl Timer {
         let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
         let descriptor = timerfd_create(TimerfdClockId::Monotonic, flags)?;
         registry.register(&mut SourceFd(&descriptor.as_raw_fd()), token, Interest::READABLE)?;
-        Ok(Self { descriptor, armed: Ticks::NEVER, calls: 0 })
+        Ok(Self {
+            descriptor,
+            armed: Ticks::NEVER,
+            asked: Ticks(0),
+            reached_at: Ticks(0),
+            calls: 0,
+        })
     }
 
     /// Schedules an event for `deadline`, so that the wait needs no timeout. The event may come
@@ -36,7 +46,15 @@ impl Timer {
     /// An earlier pending deadline is kept: one spurious event costs less than a system call for
     /// each command that postpones the deadline. A slightly later one is kept too, since measured
     /// round trips always vary.
+    ///
+    /// Without loss, every retransmission is called off, and its event would only slow the next
+    /// command down. So the shortest wait grows with the time since a deadline was last reached.
     pub fn arm(&mut self, deadline: Ticks, now: Ticks) -> io::Result<Option<Duration>> {
+        if std::mem::replace(&mut self.asked, deadline) <= now {
+            self.reached_at = now;
+        }
+        let shortest = (now.since(self.reached_at).0 / CALM_SHARE).min(CALM_WAIT);
+        let deadline = deadline.max(now.plus(Ticks(shortest)));
         let is_armed = self.armed > now && self.armed != Ticks::NEVER;
         let wait = deadline.since(now).0;
         if is_armed && self.armed <= deadline.plus(Ticks((wait / 4).min(LATEST))) {
@@ -65,6 +83,10 @@ fn timespec(micros: u64) -> Timespec {
 
 /// The tolerated delay, in microseconds.
 const LATEST: u64 = 250;
+/// The shortest wait is this fraction of the time without a timeout, which bounds what it costs under loss.
+const CALM_SHARE: u64 = 16;
+/// Its limit, in microseconds. Systems without this timer always round up to that.
+const CALM_WAIT: u64 = 1000;
 /// One day. A longer wait wakes up in between.
 const MAX_WAIT: u64 = 24 * 3600 * 1_000_000;
 
@@ -116,6 +138,19 @@ mod tests {
             timer.arm(Ticks(deadline), Ticks(0)).unwrap();
             assert_eq!(timer.take_calls(), calls, "{deadline}");
         }
+    }
+
+    #[test]
+    fn deadlines_that_are_always_postponed_need_few_calls_until_one_is_reached() {
+        let poll = Poll::new().unwrap();
+        let mut timer = Timer::new(poll.registry(), Token(7)).unwrap();
+        for now in (0..100_000).step_by(50) {
+            timer.arm(Ticks(now + 100), Ticks(now)).unwrap();
+            assert!(timer.armed <= Ticks(now + CALM_WAIT));
+        }
+        assert!(timer.take_calls() < 140, "exact deadlines need 1,000");
+        timer.arm(Ticks(101_100), Ticks(101_000)).unwrap();
+        assert_eq!(timer.armed, Ticks(101_100));
     }
 
     #[test]
