@@ -27,10 +27,18 @@ pub(crate) struct Log<F: Files> {
     last: EntryId,
     /// An upper bound on the indices in this and all earlier segments.
     highest: Index,
-    /// Earlier segments, each with the highest index in it or before it.
-    older: Vec<(u64, Index)>,
+    older: Vec<FullSegment>,
     /// Whether the mark of the last record is durable.
     is_settled: bool,
+}
+
+/// A segment that is no longer written.
+#[derive(Clone, Copy)]
+pub(crate) struct FullSegment {
+    pub(crate) number: u64,
+    pub(crate) bytes: u64,
+    /// The highest index in it or before it.
+    pub(crate) highest: Index,
 }
 
 /// The next segment, allocated in advance.
@@ -38,6 +46,8 @@ pub(crate) struct Reserve<F: Files> {
     files: F,
     pub(crate) options: Options,
     spare: Option<(F::File, u64)>,
+    /// The size that the next segment should reach.
+    wanted: u64,
     /// If the node wants a long log: the free bytes that this needs.
     pub(crate) long_log_space: Option<u64>,
 }
@@ -51,7 +61,7 @@ pub(crate) struct Tail {
     pub(crate) sequence: u64,
     pub(crate) last: EntryId,
     pub(crate) highest: Index,
-    pub(crate) older: Vec<(u64, Index)>,
+    pub(crate) older: Vec<FullSegment>,
     /// The number of bytes after the last record that must be zeroed.
     pub(crate) torn: u64,
 }
@@ -147,28 +157,34 @@ impl<F: Files> Log<F> {
         self.head.size.saturating_sub(self.offset)
     }
 
+    /// The size of all segments.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.head.size + self.older.iter().map(|older| older.bytes).sum::<u64>()
+    }
+
     /// The first segment with entries after `base`.
     pub(crate) fn first_after(&self, base: Index) -> u64 {
-        let older = self.older.iter().find(|(_, highest)| *highest > base);
-        older.map_or(self.head.number, |(number, _)| *number)
+        let older = self.older.iter().find(|older| older.highest > base);
+        older.map_or(self.head.number, |older| older.number)
     }
 
     /// Whether this segment exists.
     pub(crate) fn has(&self, number: u64) -> bool {
-        number == self.head.number || self.older.iter().any(|(older, _)| *older == number)
+        number == self.head.number || self.older.iter().any(|older| older.number == number)
     }
 
     /// Durably appends runs of entries. Each run replaces all entries from its first index.
-    pub(crate) fn append<'a>(
+    pub(crate) fn append(
         &mut self,
-        runs: impl Iterator<Item = (Index, &'a [u8])>,
+        runs: &[(Index, Vec<u8>)],
         reserve: &mut Reserve<F>,
         slots: &mut Slots<F>,
         catalog: &SharedCatalog,
     ) -> Result<(), DiskError> {
-        let mut record = Record::new();
+        let bytes = runs.iter().map(|(_, run)| SECTION_BYTES + run.len()).sum();
+        let mut record = Record::new(bytes);
         for (first, run) in runs {
-            let (mut first, mut rest) = (first, run);
+            let (mut first, mut rest) = (*first, run.as_slice());
             while !rest.is_empty() {
                 let (length, count) = fitting(rest, record.room(self.left()));
                 let (now, later) = rest.split_at_checked(length).unwrap_or_default();
@@ -187,7 +203,7 @@ impl<F: Files> Log<F> {
                 first = first.plus(count);
                 rest = later;
                 if !rest.is_empty() {
-                    self.write(std::mem::replace(&mut record, Record::new()), catalog)?;
+                    self.write(std::mem::replace(&mut record, Record::new(bytes)), catalog)?;
                 }
             }
         }
@@ -233,13 +249,14 @@ impl<F: Files> Log<F> {
         let before = std::mem::replace(self, next);
         self.highest = before.highest;
         self.older = before.older;
-        self.older.push((before.head.number, before.highest));
-        Ok(())
+        let SegmentHead { number, size: bytes, first, .. } = before.head;
+        self.older.push(FullSegment { number, bytes, highest: before.highest });
+        reserve.expect_records_of(bytes / (before.sequence - first).max(1))
     }
 
-    /// Forgets the segments before this one, and returns each with the highest index in it or before it.
-    pub(crate) fn take_before(&mut self, number: u64) -> impl Iterator<Item = (u64, Index)> {
-        self.older.extract_if(.., move |(older, _)| *older < number)
+    /// Forgets the segments before this one, and returns them.
+    pub(crate) fn take_before(&mut self, number: u64) -> impl Iterator<Item = FullSegment> {
+        self.older.extract_if(.., move |older| older.number < number)
     }
 
     fn no_room(&self) -> DiskError {
@@ -253,7 +270,21 @@ impl<F: Files> Log<F> {
 
 impl<F: Files> Reserve<F> {
     pub(crate) const fn new(files: F, options: Options) -> Self {
-        Self { files, options, spare: None, long_log_space: None }
+        Self { files, options, spare: None, wanted: options.segment_bytes, long_log_space: None }
+    }
+
+    /// Sizes the next segment for records of this length, if space is plentiful.
+    fn expect_records_of(&mut self, bytes: u64) -> Result<(), DiskError> {
+        let step = self.options.segment_bytes;
+        let needed = self.next_snapshot_bytes()? + self.long_log_space.unwrap_or(0);
+        let share = self.files.free().map_or(0, |free| free.saturating_sub(needed) / 16);
+        self.wanted = ((bytes * RECORDS_PER_SEGMENT).min(share) / step).clamp(1, MAX_STEPS) * step;
+        Ok(())
+    }
+
+    /// The room below which more is allocated. The next segment is then complete before it is needed.
+    pub(crate) const fn low_room(&self) -> u64 {
+        self.wanted - self.options.segment_bytes.div_ceil(2)
     }
 
     /// The usable bytes already allocated for the next segment.
@@ -262,13 +293,13 @@ impl<F: Files> Reserve<F> {
     }
 
     /// Allocates as much of the next segment as fits, possibly nothing, or grows a partial
-    /// allocation.
+    /// allocation. A large segment takes several calls, so that no write waits for all of it.
     ///
     /// It leaves space for the next snapshot. Without a snapshot the in-memory log fills, and no
     /// more commands are accepted.
     pub(crate) fn prepare(&mut self) -> Result<(), DiskError> {
         let allocated = self.spare.as_ref().map_or(0, |(_, size)| *size);
-        let mut more = self.options.segment_bytes.saturating_sub(allocated);
+        let mut more = self.wanted.saturating_sub(allocated).min(self.options.segment_bytes);
         if let Some(free) = self.files.free() {
             // Two segments must fit, so that the older one can be deleted.
             let limit = free.saturating_sub(self.next_snapshot_bytes()?) / 2;
@@ -294,8 +325,8 @@ impl<F: Files> Reserve<F> {
 
     /// Whether the file system has space for the next snapshot and several segments, as far as it tells.
     pub(crate) fn has_ample_space(&self) -> Result<bool, DiskError> {
-        let wanted = self.next_snapshot_bytes()? + 4 * self.options.segment_bytes;
-        Ok(self.files.free().is_none_or(|free| free >= wanted))
+        let ample = self.next_snapshot_bytes()? + 4 * self.wanted;
+        Ok(self.files.free().is_none_or(|free| free >= ample))
     }
 
     /// Whether a long log is wanted, and would leave space for the snapshot that ends it.
@@ -368,8 +399,12 @@ impl<F: Files> Reserve<F> {
 struct Record(Vec<u8>);
 
 impl Record {
-    fn new() -> Self {
-        Self(vec![0; RECORD_HEAD_BYTES])
+    /// An empty record that takes runs of this size without being copied.
+    fn new(bytes: usize) -> Self {
+        let mut record =
+            Vec::with_capacity(RECORD_BYTES_MAX.min(RECORD_HEAD_BYTES + bytes + ALIGN));
+        record.resize(RECORD_HEAD_BYTES, 0);
+        Self(record)
     }
 
     const fn is_empty(&self) -> bool {
@@ -415,6 +450,10 @@ fn zero(file: &impl File, from: u64, length: u64) -> std::io::Result<()> {
     Ok(())
 }
 
+/// Starting a segment takes five more syncs, which this many records make negligible.
+const RECORDS_PER_SEGMENT: u64 = 128;
+/// The largest segment, in multiples of [`Options::segment_bytes`]. A start reads each one whole.
+const MAX_STEPS: u64 = 8;
 const ZERO_CHUNK_BYTES: usize = 1 << 16;
 /// Larger batches are split into several records, each with its own sync.
 const RECORD_BYTES_MAX: usize = 1 << 20;

@@ -140,7 +140,7 @@ impl<F: Files> Medium<F> {
         {
             self.reset()?;
         }
-        let runs = batch.runs.iter().map(|(first, run)| (*first, run.as_slice()));
+        let runs = &batch.runs;
         match (&mut self.written, batch.hard) {
             (Some(written), hard) => {
                 if let Some(hard) = hard.filter(|hard| *hard != written.slots.slot.hard) {
@@ -257,8 +257,7 @@ impl<F: Files> Medium<F> {
                 i128::from(free) + i128::from(freed) - i128::from(space + 6 * segment_bytes)
             }
         };
-        let released =
-            self.covered.release(self.retention, (written.log.number(), segment_bytes), spare);
+        let released = self.covered.release(self.retention, written.log.bytes(), spare);
         let Some(last) = released.last() else { return false };
         self.catalog.lock().forget_before(last + 1);
         self.obsolete.extend(released);
@@ -337,7 +336,7 @@ impl<F: Files> Medium<F> {
         let number = log.number() + 1;
         self.catalog.lock().reset(base);
         self.obsolete.extend(self.covered.take_all());
-        self.obsolete.extend(log.take_before(number).map(|(number, _)| number));
+        self.obsolete.extend(log.take_before(number).map(|older| older.number));
         self.sweep(usize::MAX)?;
         // A deleted file's space is freed only once it is closed, and the next segment may need it.
         drop(log);
@@ -447,7 +446,7 @@ impl<F: Files> Medium<F> {
 
     /// Whether [`allocate`](Self::allocate) has work to do.
     pub(crate) fn is_running_low(&self) -> bool {
-        !self.is_prepared() || self.room() < self.reserve.options.segment_bytes / 2
+        !self.is_prepared() || self.room() < self.reserve.low_room()
     }
 
     /// Allocates the next segment early if space is plentiful, and otherwise when it is needed.

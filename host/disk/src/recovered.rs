@@ -10,7 +10,7 @@ use crate::files::{File, Files};
 use crate::format::{
     Identity, LogEnd, Origin, SEGMENT_HEAD_BYTES, SegmentHead, Slot, SnapshotHead,
 };
-use crate::log::{SegmentStart, Tail};
+use crate::log::{FullSegment, SegmentStart, Tail};
 use crate::names::{END, SNAPSHOT, STATE, STATE_NEW, segment_name, segment_number};
 use crate::scan::{End, Section, scan};
 use crate::slots::{self};
@@ -402,7 +402,7 @@ impl Scanned {
             if following.is_none() {
                 tail = Some(next);
             } else {
-                older.push((*number, highest));
+                older.push(FullSegment { number: *number, bytes: head.size, highest });
             }
         }
         Ok(tail.map(|tail| Tail { older, ..tail }))

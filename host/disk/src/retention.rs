@@ -7,6 +7,8 @@ use std::collections::VecDeque;
 
 use coracle::Index;
 
+use crate::log::FullSegment;
+
 /// The node's limits on keeping covered segments.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Retention {
@@ -18,42 +20,41 @@ pub(crate) struct Retention {
     pub(crate) held: Index,
 }
 
-/// The covered segments, oldest first, each with the highest index in it or before it.
+/// The covered segments, oldest first.
 #[derive(Default)]
-pub(crate) struct Covered(VecDeque<(u64, Index)>);
+pub(crate) struct Covered(VecDeque<FullSegment>);
 
 impl Covered {
-    pub(crate) fn extend(&mut self, segments: impl Iterator<Item = (u64, Index)>) {
+    pub(crate) fn extend(&mut self, segments: impl Iterator<Item = FullSegment>) {
         self.0.extend(segments);
     }
 
     /// The index that every member must hold for the oldest segment to go.
     pub(crate) fn released_at(&self) -> Option<Index> {
-        self.0.front().map(|(_, highest)| *highest)
+        self.0.front().map(|oldest| oldest.highest)
     }
 
-    /// Removes the segments that must go, and returns their numbers. `newest` is the segment being
-    /// written, and `spare` how many bytes are free beyond what a long log needs, or lacking if negative.
+    /// Removes the segments that must go, and returns their numbers. `uncovered` is the size of the other
+    /// segments, and `spare` how many bytes are free beyond what a long log needs, or lacking if negative.
     pub(crate) fn release(
         &mut self,
         retention: Retention,
-        (newest, segment_bytes): (u64, u64),
+        uncovered: u64,
         mut spare: i128,
     ) -> Vec<u64> {
+        let mut bytes = uncovered + self.0.iter().map(|covered| covered.bytes).sum::<u64>();
         let mut released = Vec::new();
-        while let Some(&(number, highest)) = self.0.front() {
-            let bytes = (newest + 1 - number) * segment_bytes;
-            if highest > retention.held && bytes <= retention.budget && spare >= 0 {
-                break;
-            }
-            self.0.pop_front();
-            spare += i128::from(segment_bytes);
-            released.push(number);
+        while let Some(oldest) = self.0.pop_front_if(|oldest| {
+            oldest.highest <= retention.held || bytes > retention.budget || spare < 0
+        }) {
+            bytes -= oldest.bytes;
+            spare += i128::from(oldest.bytes);
+            released.push(oldest.number);
         }
         released
     }
 
     pub(crate) fn take_all(&mut self) -> impl Iterator<Item = u64> {
-        self.0.drain(..).map(|(number, _)| number)
+        self.0.drain(..).map(|covered| covered.number)
     }
 }

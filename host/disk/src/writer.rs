@@ -236,16 +236,16 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
             } else if queue.should_exit() {
                 return drop(self.work(queue, |medium, _| medium.settle()));
             }
-            let (is_settled, is_prepared, is_low) = {
+            let (is_settled, is_prepared, is_low, room) = {
                 let medium = self.medium();
-                (medium.is_settled(), medium.is_prepared(), medium.is_running_low())
+                (medium.is_settled(), medium.is_prepared(), medium.is_running_low(), medium.room())
             };
             let is_idle = queue.is_idle();
             let is_due = |at: Option<Instant>| at.is_none_or(|at| at.elapsed() >= RESERVE_INTERVAL);
             if is_low && is_due(if is_prepared { deferred_at } else { failed_at }) {
                 // Do this even when busy: without a reserve, commands are eventually refused.
                 queue = self.work(queue, |medium, _| medium.allocate());
-                deferred_at = self.medium().is_running_low().then(Instant::now);
+                deferred_at = (self.medium().room() == room).then(Instant::now);
                 failed_at = (!self.medium().is_prepared()).then(Instant::now);
             } else if is_idle && !is_settled {
                 queue = self.wait(queue, Some(SETTLE_AFTER));

@@ -54,6 +54,41 @@ fn the_next_segment_is_allocated_half_a_segment_ahead_only_if_four_would_fit() {
     }
 }
 
+/// The sizes of the first six segments, and the most that one append has allocated.
+fn sizes_of_segments(free: Option<u64>, mut entries: impl FnMut(u64) -> u16) -> (Vec<u64>, u64) {
+    let (mut rig, _) = Rig::stepped(LARGE);
+    rig.files.report_free(free);
+    let size = |rig: &Rig, number: u64| rig.files.length(&format!("log-{number:08}"));
+    let mut most = 0;
+    for number in 1..6 {
+        while size(&rig, number + 1).is_none() {
+            let (used, stepper) = (rig.files.files.used(), rig.stepper());
+            rig.submit(entries(number), 200);
+            assert!(stepper.begin());
+            stepper.write();
+            stepper.complete();
+            most = most.max(rig.files.files.used() - used);
+        }
+    }
+    let files = rig.files.clone();
+    let sizes = (1..=6).map(|number| size(&rig, number).unwrap() / SEGMENT).collect();
+    let last = rig.snapshot_state(0).applied;
+    drop(rig);
+    assert_eq!(Medium::open(files, IDENTITY, LARGE).unwrap().1.last, last);
+    (sizes, most as u64)
+}
+
+#[test]
+fn large_batches_get_larger_segments_in_steps_and_only_if_space_is_plentiful() {
+    let plenty = Some(1 << 30);
+    assert_eq!(sizes_of_segments(plenty, |_| 1), (vec![1; 6], SEGMENT));
+    assert_eq!(sizes_of_segments(plenty, |_| 25), (vec![1, 1, 8, 8, 8, 8], SEGMENT));
+    let calming = |segment| if segment < 3 { 25 } else { 1 };
+    assert_eq!(sizes_of_segments(plenty, calming).0, [1, 1, 8, 8, 1, 1]);
+    assert_eq!(sizes_of_segments(Some(MARGIN + 48 * SEGMENT), |_| 25).0, [1, 1, 3, 3, 3, 3]);
+    assert_eq!(sizes_of_segments(None, |_| 25).0, [1; 6]);
+}
+
 #[test]
 fn a_segment_is_halved_until_two_fit_beside_the_next_snapshot() {
     let (mut rig, _) = Rig::stepped(LARGE);

@@ -44,6 +44,10 @@ impl Rig {
         rig
     }
 
+    pub fn stepper(&self) -> Stepper {
+        self.stepper.clone().unwrap()
+    }
+
     /// Lets the disk work until it reports this, or fails.
     pub fn finish(&mut self, is_it: impl Fn(&News) -> bool) -> Result<(), DiskError> {
         if let Some(stepper) = &self.stepper {
