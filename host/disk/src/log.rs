@@ -12,6 +12,7 @@ use crate::format::{
 };
 use crate::names::{SNAPSHOT, SPARE, segment_name};
 use crate::options::Options;
+use crate::retention::{FullSegment, Retention};
 use crate::scan::section;
 use crate::slots::Slots;
 
@@ -32,15 +33,6 @@ pub(crate) struct Log<F: Files> {
     is_settled: bool,
 }
 
-/// A segment that is no longer written.
-#[derive(Clone, Copy)]
-pub(crate) struct FullSegment {
-    pub(crate) number: u64,
-    pub(crate) bytes: u64,
-    /// The highest index in it or before it.
-    pub(crate) highest: Index,
-}
-
 /// The next segment, allocated in advance.
 pub(crate) struct Reserve<F: Files> {
     files: F,
@@ -48,8 +40,7 @@ pub(crate) struct Reserve<F: Files> {
     spare: Option<(F::File, u64)>,
     /// The size that the next segment should reach.
     wanted: u64,
-    /// If the node wants a long log: the free bytes that this needs.
-    pub(crate) long_log_space: Option<u64>,
+    pub(crate) retention: Retention,
 }
 
 /// The recovered end of a log.
@@ -269,16 +260,22 @@ impl<F: Files> Log<F> {
 }
 
 impl<F: Files> Reserve<F> {
-    pub(crate) const fn new(files: F, options: Options) -> Self {
-        Self { files, options, spare: None, wanted: options.segment_bytes, long_log_space: None }
+    pub(crate) fn new(files: F, options: Options) -> Self {
+        let (wanted, retention) = (options.segment_bytes, Retention::default());
+        Self { files, options, spare: None, wanted, retention }
     }
 
     /// Sizes the next segment for records of this length, if space is plentiful.
     fn expect_records_of(&mut self, bytes: u64) -> Result<(), DiskError> {
         let step = self.options.segment_bytes;
-        let needed = self.next_snapshot_bytes()? + self.long_log_space.unwrap_or(0);
-        let share = self.files.free().map_or(0, |free| free.saturating_sub(needed) / 16);
-        self.wanted = ((bytes * RECORDS_PER_SEGMENT).min(share) / step).clamp(1, MAX_STEPS) * step;
+        let Retention { space, budget, .. } = self.retention;
+        let needed = self.next_snapshot_bytes()? + space.unwrap_or(0);
+        let mut most = self.files.free().map_or(0, |free| free.saturating_sub(needed) / 16);
+        if space.is_some() {
+            // A long log is cut by whole segments, and would keep little of its budget.
+            most = most.min(budget / 8);
+        }
+        self.wanted = ((bytes * RECORDS_PER_SEGMENT).min(most) / step).clamp(1, MAX_STEPS) * step;
         Ok(())
     }
 
@@ -331,7 +328,7 @@ impl<F: Files> Reserve<F> {
 
     /// Whether a long log is wanted, and would leave space for the snapshot that ends it.
     fn affords_long_log(&self) -> bool {
-        self.long_log_space.is_some_and(|space| {
+        self.retention.space.is_some_and(|space| {
             self.files.free().is_none_or(|free| free >= space + 4 * self.options.segment_bytes)
         })
     }
@@ -450,10 +447,10 @@ fn zero(file: &impl File, from: u64, length: u64) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Starting a segment takes five more syncs, which this many records make negligible.
+/// Starting a segment takes five more syncs, which matter little beside this many records.
 const RECORDS_PER_SEGMENT: u64 = 128;
 /// The largest segment, in multiples of [`Options::segment_bytes`]. A start reads each one whole.
-const MAX_STEPS: u64 = 8;
+pub(crate) const MAX_STEPS: u64 = 4;
 const ZERO_CHUNK_BYTES: usize = 1 << 16;
 /// Larger batches are split into several records, each with its own sync.
 const RECORD_BYTES_MAX: usize = 1 << 20;

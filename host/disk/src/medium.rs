@@ -1,5 +1,7 @@
 //! Synchronous writes to a directory. Data is durable when the call that writes it returns.
 
+use std::collections::VecDeque;
+
 use coracle::{Contents, EntryId, HardState, Incarnation, Index, Snapshot, Summary};
 
 use crate::catalog::SharedCatalog;
@@ -7,12 +9,12 @@ use crate::end::EndFile;
 use crate::error::DiskError;
 use crate::files::{File, Files, remove};
 use crate::format::{Founding, Identity, Origin, RECORD_OVERHEAD, Slot, SnapshotHead};
-use crate::log::{Log, Reserve, SegmentStart, Tail};
+use crate::log::{Log, MAX_STEPS, Reserve, SegmentStart, Tail};
 use crate::names::{SNAPSHOT, SNAPSHOT_NEW, SPARE, STAGED, STATE, STATE_NEW, segment_name};
 use crate::options::Options;
 use crate::plan::{Outcome, Plan};
 use crate::recovered::{Found, Load, Measured, Recovered, find};
-use crate::retention::{Covered, Retention};
+use crate::retention::{Covered, FullSegment, Retention};
 use crate::slots::Slots;
 use crate::snapshot::CONTENTS_AT;
 
@@ -39,9 +41,8 @@ pub struct Medium<F: Files> {
     /// Whether the log that was opened has a long segment.
     was_long: bool,
     /// Segments that are still to be deleted. It is harmless if a crash keeps them or brings them back.
-    obsolete: Vec<u64>,
+    obsolete: VecDeque<FullSegment>,
     covered: Covered,
-    retention: Retention,
     catalog: SharedCatalog,
 }
 
@@ -87,9 +88,8 @@ impl<F: Files> Medium<F> {
             written: None,
             allocation_fell_short: false,
             was_long,
-            obsolete: Vec::new(),
+            obsolete: VecDeque::new(),
             covered: Covered::default(),
-            retention: Retention::default(),
             catalog: SharedCatalog::default(),
         };
         clear(&medium.files, &found.obsolete)?;
@@ -225,7 +225,7 @@ impl<F: Files> Medium<F> {
     /// restarted since [`begin_save`](Self::begin_save).
     pub fn finish_save(&mut self, plan: &Plan<F>) -> Result<(), DiskError> {
         self.switch_snapshot(plan)?;
-        self.sweep(usize::MAX).map(drop)
+        self.sweep_all()
     }
 
     /// Like `finish_save`, but leaves the covered segments to [`sweep`](Self::sweep).
@@ -248,18 +248,18 @@ impl<F: Files> Medium<F> {
             return false;
         };
         let segment_bytes = self.reserve.options.segment_bytes;
-        let spare = match (self.retention.space, self.files.free()) {
+        let spare = match (self.reserve.retention.space, self.files.free()) {
             (None, _) => i128::MIN,
             (Some(_), None) => 0,
             // One batch may begin two segments, and those must still be long.
             (Some(space), Some(free)) => {
-                let freed = self.obsolete.len() as u64 * segment_bytes;
+                let freed: u64 = self.obsolete.iter().map(|segment| segment.bytes).sum();
                 i128::from(free) + i128::from(freed) - i128::from(space + 6 * segment_bytes)
             }
         };
-        let released = self.covered.release(self.retention, written.log.bytes(), spare);
+        let released = self.covered.release(self.reserve.retention, written.log.bytes(), spare);
         let Some(last) = released.last() else { return false };
-        self.catalog.lock().forget_before(last + 1);
+        self.catalog.lock().forget_before(last.number + 1);
         self.obsolete.extend(released);
         true
     }
@@ -273,12 +273,19 @@ impl<F: Files> Medium<F> {
         self.catalog.clone()
     }
 
-    /// Deletes up to `count` obsolete segments, and returns whether more are left.
-    pub(crate) fn sweep(&mut self, count: usize) -> Result<bool, DiskError> {
-        for number in self.obsolete.drain(..count.min(self.obsolete.len())) {
-            remove(&self.files, &segment_name(number))?;
+    /// Deletes obsolete segments of about the largest one's size in all, and returns whether more are left.
+    pub(crate) fn sweep(&mut self) -> Result<bool, DiskError> {
+        let mut left = MAX_STEPS * self.reserve.options.segment_bytes;
+        while let Some(segment) = self.obsolete.pop_front_if(|_| left > 0) {
+            remove(&self.files, &segment_name(segment.number))?;
+            left = left.saturating_sub(segment.bytes);
         }
         Ok(!self.obsolete.is_empty())
+    }
+
+    fn sweep_all(&mut self) -> Result<(), DiskError> {
+        while self.sweep()? {}
+        Ok(())
     }
 
     /// Replaces all stored data with a new incarnation's hard state and a snapshot that `contents`
@@ -336,8 +343,8 @@ impl<F: Files> Medium<F> {
         let number = log.number() + 1;
         self.catalog.lock().reset(base);
         self.obsolete.extend(self.covered.take_all());
-        self.obsolete.extend(log.take_before(number).map(|older| older.number));
-        self.sweep(usize::MAX)?;
+        self.obsolete.extend(log.take_before(number));
+        self.sweep_all()?;
         // A deleted file's space is freed only once it is closed, and the next segment may need it.
         drop(log);
         remove(&self.files, &segment_name(number - 1))?;
@@ -453,7 +460,7 @@ impl<F: Files> Medium<F> {
     /// A burst of commands that outruns the allocation is refused, and forces a snapshot.
     pub(crate) fn allocate(&mut self) -> Result<(), DiskError> {
         if !self.is_prepared() && self.release_covered() {
-            self.sweep(usize::MAX)?;
+            self.sweep_all()?;
         }
         let is_due =
             !self.is_prepared() || self.is_running_low() && self.reserve.has_ample_space()?;
@@ -492,8 +499,7 @@ impl<F: Files> Medium<F> {
 
     /// Sets whether new segments are long, and which covered ones stay.
     pub(crate) const fn set_retention(&mut self, retention: Retention) {
-        self.reserve.long_log_space = retention.space;
-        self.retention = retention;
+        self.reserve.retention = retention;
     }
 
     /// Whether the current segment belongs to a long log.

@@ -6,7 +6,7 @@ use crate::format::{RECORD_OVERHEAD, SEGMENT_HEAD_BYTES};
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// The size of a log segment in bytes, space permitting. One extra segment is always allocated.
-    /// Large batches get segments of up to eight times this size, if space is plentiful.
+    /// Large batches get segments of up to four times this size, if space is plentiful.
     pub segment_bytes: u64,
     /// The maximum size of an entry in bytes.
     pub entry_bytes: u64,

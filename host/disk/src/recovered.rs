@@ -10,8 +10,9 @@ use crate::files::{File, Files};
 use crate::format::{
     Identity, LogEnd, Origin, SEGMENT_HEAD_BYTES, SegmentHead, Slot, SnapshotHead,
 };
-use crate::log::{FullSegment, SegmentStart, Tail};
+use crate::log::{SegmentStart, Tail};
 use crate::names::{END, SNAPSHOT, STATE, STATE_NEW, segment_name, segment_number};
+use crate::retention::FullSegment;
 use crate::scan::{End, Section, scan};
 use crate::slots::{self};
 use crate::snapshot::{self};

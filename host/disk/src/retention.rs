@@ -7,7 +7,14 @@ use std::collections::VecDeque;
 
 use coracle::Index;
 
-use crate::log::FullSegment;
+/// A segment that is no longer written.
+#[derive(Clone, Copy)]
+pub(crate) struct FullSegment {
+    pub(crate) number: u64,
+    pub(crate) bytes: u64,
+    /// The highest index in it or before it.
+    pub(crate) highest: Index,
+}
 
 /// The node's limits on keeping covered segments.
 #[derive(Clone, Copy, Default)]
@@ -34,14 +41,14 @@ impl Covered {
         self.0.front().map(|oldest| oldest.highest)
     }
 
-    /// Removes the segments that must go, and returns their numbers. `uncovered` is the size of the other
+    /// Removes the segments that must go, and returns them. `uncovered` is the size of the other
     /// segments, and `spare` how many bytes are free beyond what a long log needs, or lacking if negative.
     pub(crate) fn release(
         &mut self,
         retention: Retention,
         uncovered: u64,
         mut spare: i128,
-    ) -> Vec<u64> {
+    ) -> Vec<FullSegment> {
         let mut bytes = uncovered + self.0.iter().map(|covered| covered.bytes).sum::<u64>();
         let mut released = Vec::new();
         while let Some(oldest) = self.0.pop_front_if(|oldest| {
@@ -49,12 +56,12 @@ impl Covered {
         }) {
             bytes -= oldest.bytes;
             spare += i128::from(oldest.bytes);
-            released.push(oldest.number);
+            released.push(oldest);
         }
         released
     }
 
-    pub(crate) fn take_all(&mut self) -> impl Iterator<Item = u64> {
-        self.0.drain(..).map(|covered| covered.number)
+    pub(crate) fn take_all(&mut self) -> impl Iterator<Item = FullSegment> {
+        self.0.drain(..)
     }
 }

@@ -315,7 +315,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
     }
 
     fn sweep(&self, medium: &mut Medium<F>) -> Result<(), DiskError> {
-        if medium.sweep(SEGMENTS_PER_SWEEP)? {
+        if medium.sweep()? {
             self.queue().jobs.push_back(Job::Sweep);
         }
         Ok(())
@@ -421,5 +421,4 @@ impl<F: Files, T: Copy + Send + 'static> Drop for OnWritten<F, T> {
 const SETTLE_AFTER: Duration = Duration::from_millis(20);
 /// The retry interval for allocations on a full disk.
 const RESERVE_INTERVAL: Duration = Duration::from_millis(200);
-const SEGMENTS_PER_SWEEP: usize = 4;
 const LARGE_FILE_BYTES: u64 = 32 << 20;

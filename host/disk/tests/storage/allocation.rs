@@ -82,9 +82,9 @@ fn sizes_of_segments(free: Option<u64>, mut entries: impl FnMut(u64) -> u16) -> 
 fn large_batches_get_larger_segments_in_steps_and_only_if_space_is_plentiful() {
     let plenty = Some(1 << 30);
     assert_eq!(sizes_of_segments(plenty, |_| 1), (vec![1; 6], SEGMENT));
-    assert_eq!(sizes_of_segments(plenty, |_| 25), (vec![1, 1, 8, 8, 8, 8], SEGMENT));
+    assert_eq!(sizes_of_segments(plenty, |_| 25), (vec![1, 1, 4, 4, 4, 4], SEGMENT));
     let calming = |segment| if segment < 3 { 25 } else { 1 };
-    assert_eq!(sizes_of_segments(plenty, calming).0, [1, 1, 8, 8, 1, 1]);
+    assert_eq!(sizes_of_segments(plenty, calming).0, [1, 1, 4, 4, 1, 1]);
     assert_eq!(sizes_of_segments(Some(MARGIN + 48 * SEGMENT), |_| 25).0, [1, 1, 3, 3, 3, 3]);
     assert_eq!(sizes_of_segments(None, |_| 25).0, [1; 6]);
 }
