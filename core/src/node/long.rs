@@ -30,7 +30,7 @@ use signals::Signals;
 
 pub use gate::LongReadiness;
 pub use parts::{LONG_LEVEL, session_switch};
-pub(super) use parts::{LongState, Piece, apply, is_level_free, is_piece, is_trim};
+pub(super) use parts::{LongState, Piece, apply, count_kept, is_level_free, is_piece, is_trim};
 
 /// The limits of a node that [allows long commands](Node::allow_long_commands).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

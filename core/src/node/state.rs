@@ -99,7 +99,10 @@ where
     if version != PLAIN {
         return Err(BadSnapshot);
     }
-    sessions.restore(source)
+    sessions.restore(source)?;
+    #[cfg(feature = "alloc")]
+    super::long::count_kept(sessions);
+    Ok(())
 }
 
 fn byte<K: Source>(source: &mut K) -> Result<u8, BadSnapshot> {

@@ -273,6 +273,17 @@ fn apply_whole<F: StateMachine, const SESSIONS: usize>(
     }
 }
 
+/// Counts the long responses of restored sessions, so that this node would trim a burst among them.
+pub(in crate::node) fn count_kept<R: Clone + Serialize, const SESSIONS: usize>(
+    sessions: &mut Sessions<R, SESSIONS>,
+) {
+    if sessions.long.is_used() {
+        let sizes = sessions.responses().filter_map(|(.., response)| encoded_length(response));
+        let long = sizes.filter(|bytes| *bytes > SHORT_RESPONSE_BYTES);
+        sessions.long.kept = long.fold(0, usize::saturating_add);
+    }
+}
+
 /// Drops the oldest long responses. Their sessions stay open, and still recognise a duplicate.
 fn trim<R: Clone + Serialize, const SESSIONS: usize>(
     sessions: &mut Sessions<R, SESSIONS>,

@@ -91,6 +91,8 @@ fn a_burst_of_responses_is_kept_only_for_a_while() {
         assert_eq!(ask(&mut cluster), [Said::Applied, Said::Applied, Said::Applied]);
     }
     cluster.elect(1);
+    let state = cluster.state(0);
+    cluster.node(0).restore(&mut &state[..]).unwrap();
     cluster.elect(0);
     (0..16).for_each(|_| cluster.pass(HEARTBEAT));
     assert_eq!(ask(&mut cluster), [Said::Expired, Said::Expired, Said::Applied]);
