@@ -146,3 +146,27 @@ fn fragments_that_keep_arriving_do_not_time_out() {
         run(SECOND / 4);
     });
 }
+
+#[test]
+fn the_fragments_of_newer_commands_do_not_delay_a_timeout() {
+    play(|sim| {
+        let [leader, follower] = trio(sim, &defaults());
+        let handle = sim.handle(follower).unwrap();
+        let change = Change::new().set("key", vec![7; 2000]);
+        sim.client(&[1, 2, 3]).change(&change).unwrap();
+        // This opens the window.
+        let mut writers = Writers::new(sim, follower, 64, 2000);
+        writers.run(sim, SECOND);
+        drop(writers);
+        sim.sleep(SECOND);
+        sim.cut_one_way(follower, leader);
+        let bytes = direct::encode_change(&change, None).unwrap();
+        let mut pending = [(); 6].map(|()| {
+            let pending = handle.submit(Submission::new(bytes.clone()).within(SECOND / 4));
+            sim.serve_handles(follower);
+            sim.sleep(SECOND / 10);
+            pending
+        });
+        assert!(outcome(&mut pending[0]).is_some());
+    });
+}

@@ -102,8 +102,9 @@ impl Commands {
             return false;
         }
         let (fragment, command) = streamed.next(&running.submission.bytes, self.is_local);
-        // The window opens for a later fragment only as earlier ones arrive.
-        if streamed.advances(fragment) {
+        // The window opens for a later fragment only as earlier ones arrive. Newer commands must not
+        // keep the callers of a stuck one waiting.
+        if streamed.advances(fragment) && place == 0 {
             self.progress_at = now;
         }
         let item = Item {
