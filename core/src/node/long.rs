@@ -279,6 +279,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     fn propose_trim(&mut self) -> bool {
         let is_awaited = self.long.trim.is_some_and(|entry| self.raft.is_awaited(entry));
         let now = self.raft.now();
+        if let Some(bytes) = self.sessions.long.take_restored() {
+            // Their age is unknown, so their clients may still fetch them.
+            self.long.burst.add(bytes, self.long.limits.grace, now);
+        }
         let is_due = self.keeps_burst() && self.long.trim_at <= now;
         if !(core::mem::take(&mut self.long.wants_trim) || is_due)
             || is_awaited

@@ -91,11 +91,38 @@ fn a_burst_of_responses_is_kept_only_for_a_while() {
         assert_eq!(ask(&mut cluster), [Said::Applied, Said::Applied, Said::Applied]);
     }
     cluster.elect(1);
-    let state = cluster.state(0);
-    cluster.node(0).restore(&mut &state[..]).unwrap();
     cluster.elect(0);
     (0..16).for_each(|_| cluster.pass(HEARTBEAT));
     assert_eq!(ask(&mut cluster), [Said::Expired, Said::Expired, Said::Applied]);
+}
+
+#[test]
+fn a_burst_that_came_with_a_snapshot_gets_its_time_and_is_then_trimmed() {
+    let mut limits = LongLimits::new(30_000, 1025);
+    limits.grace = Ticks(200 * HEARTBEAT);
+    let mut cluster = formed([Program { limits: Some(limits), ..HOST }; 3]);
+    cluster.inquire();
+    let sessions = [1, 2, 3].map(|client| (client, cluster.session(client)));
+    cluster.is_cut[2] = true;
+    for session in sessions {
+        assert_eq!(respond(&mut cluster, session, 1, 1025), Said::Applied);
+    }
+    let text = &"n".repeat(1000);
+    while cluster.node(0).raft().base().index <= cluster.node(2).raft().last().index {
+        let _full = cluster.node(0).propose(&Note { text, ..NOTE });
+        cluster.pass(HEARTBEAT);
+    }
+    cluster.is_cut[2] = false;
+    cluster.pass(10 * HEARTBEAT);
+    assert_eq!(cluster.node(2).raft().counters().snapshots_installed, 1);
+
+    let whole = cluster.state(2).len();
+    cluster.elect(2);
+    let mut dropped_after = |heartbeats| {
+        (0..heartbeats).for_each(|_| cluster.pass(HEARTBEAT));
+        whole.saturating_sub(cluster.state(2).len()).div_ceil(1025)
+    };
+    assert_eq!([dropped_after(10), dropped_after(600)], [0, 2]);
 }
 
 #[test]
