@@ -603,7 +603,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                     if let Some(last) = installed? {
                         #[cfg(feature = "alloc")]
                         self.note_machine_lag();
-                        self.restart_clock();
+                        self.on_restored();
                         return Ok(Some(Event::Restored { last }));
                     }
                 }

@@ -193,7 +193,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             return Err(ResumeError::State);
         }
         self.raft.resume(&retained, configuration);
-        self.restart_clock();
+        self.on_restored();
         Ok(())
     }
 }

@@ -28,7 +28,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     pub fn restore<K: Source>(&mut self, contents: &mut K) -> Result<(), BadSnapshot> {
         let restored =
             take::<P, MEMBERS, SESSIONS>(contents, &mut self.sessions, &mut self.machine);
-        self.restart_clock();
+        self.on_restored();
         restored
     }
 
@@ -52,11 +52,20 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let machine = &mut self.machine;
         let restored = take::<P, MEMBERS, SESSIONS>(&mut reader, sessions, machine);
         let (failure, read) = (reader.error, reader.offset);
-        self.restart_clock();
+        self.on_restored();
         match (failure, restored) {
             (Some(error), _) => Err(NodeError::Storage(error)),
             (None, Err(BadSnapshot)) => Err(NodeError::Snapshot),
             (None, Ok(())) => Ok(read),
+        }
+    }
+
+    /// Resumes the work that depends on the restored state.
+    pub(super) fn on_restored(&mut self) {
+        self.restart_clock();
+        #[cfg(feature = "alloc")]
+        if self.sessions.long.is_used() {
+            self.long.has_work = true;
         }
     }
 

@@ -120,7 +120,7 @@ fn a_burst_that_came_with_a_snapshot_gets_its_time_and_is_then_trimmed() {
     cluster.elect(2);
     let mut dropped_after = |heartbeats| {
         (0..heartbeats).for_each(|_| cluster.pass(HEARTBEAT));
-        whole.saturating_sub(cluster.state(2).len()).div_ceil(1025)
+        (whole + 500 - cluster.state(2).len()) / 1025
     };
     assert_eq!([dropped_after(10), dropped_after(600)], [0, 2]);
 }
