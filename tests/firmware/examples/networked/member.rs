@@ -115,6 +115,7 @@ fn serve(
     // Here, where the stack has room again.
     let id = member.raft().member().id;
     let mut network = Sealed::new(network, peers, (id, key), Ticks(50));
+    member.name_key(network.key_name());
     loop {
         let now = clock.now();
         network.tell_time(now);

@@ -36,6 +36,11 @@ impl Sealed {
         Self { network, peers, envelope, outgoing: EMPTY }
     }
 
+    /// The name of the key, for the status.
+    pub fn key_name(&self) -> u8 {
+        self.envelope.key_name()
+    }
+
     /// Sets the milliseconds since the start.
     pub fn tell_time(&mut self, milliseconds: u64) {
         self.network.tell_time(milliseconds);

@@ -78,6 +78,7 @@ fn set_up(
 fn serve(voter: &mut Voter, mut ballot: Ballot, mut network: Sealed, mut clock: Clock) -> ! {
     static BUFFER: ConstStaticCell<Buffer> = ConstStaticCell::new(sealed::EMPTY);
     let buffer = BUFFER.take();
+    voter.name_key(network.key_name());
     loop {
         let now = clock.now();
         network.tell_time(now);
