@@ -64,6 +64,8 @@ forward! {
         fn has_wide_sessions(self: &Self) -> bool;
         #[cfg(feature = "alloc")]
         fn is_state_away(self: &Self) -> bool;
+        #[cfg(feature = "alloc")]
+        fn keep_responses(self: &mut Self);
         fn limit_snapshot_delay(self: &mut Self, longest: Ticks);
         #[cfg(feature = "alloc")]
         fn long_readiness(self: &mut Self) -> LongReadiness;

@@ -69,6 +69,8 @@ pub(super) struct Long {
     burst: Burst,
     /// When to trim again, if the last trim has spared a burst.
     trim_at: Ticks,
+    /// Until then, trims spare all that they can, because clients wait to fetch their responses.
+    keep_until: Ticks,
     gate: Gate,
     signals: Signals,
 }
@@ -270,6 +272,12 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
+    /// Restarts the [grace](LongLimits::grace) of all long responses. A driver calls it when it
+    /// makes a client wait for one, since a slow link can take longer than any fixed time.
+    pub(crate) fn keep_responses(&mut self) {
+        self.long.keep_until = self.raft.now().plus(self.long.limits.grace);
+    }
+
     /// Whether the last trim has left more than this node would keep for long.
     pub(super) const fn keeps_burst(&self) -> bool {
         self.long.is_allowed() && self.sessions.long.kept() > self.long.limits.response_bytes
@@ -294,8 +302,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         // The commands in the log are applied before the trim, and may belong to the burst.
         let LongLimits { response_bytes, grace, .. } = self.long.limits;
         let coming = self.raft.last().index.0.saturating_sub(self.raft.applied().0);
-        let burst = self.long.burst.bytes(coming, grace, now);
-        let budget = burst.min(response_bytes.saturating_mul(16)).max(response_bytes);
+        let recent = self.long.burst.bytes(coming, grace, now);
+        let wanted = if now < self.long.keep_until { usize::MAX } else { recent };
+        let budget = wanted.min(response_bytes.saturating_mul(16)).max(response_bytes);
         self.long.trim_at = now.plus(grace);
         let trim = Piece::Trim { budget };
         self.long.trim = self.raft.propose_at_level(LONG_LEVEL, |space| trim.write(space)).ok();

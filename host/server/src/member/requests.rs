@@ -361,7 +361,10 @@ impl<M: ThreadMachine> Member<M> {
         let sender = Sender { at, route: echo.route, number: echo.number };
         match self.downloads.add(echo.route.client, reply, self.now) {
             Some(serial) => _ = self.send_piece(sender, (serial, 0), out),
-            None => self.send_busy(at, echo, out),
+            None => {
+                self.node.keep_responses();
+                self.send_busy(at, echo, out);
+            }
         }
     }
 

@@ -1,5 +1,6 @@
 //! The long responses that sessions retain, in memory and in snapshots.
 
+use coracle::internal::NodeInternals;
 use coracle::{BadSnapshot, LongLimits, SessionId, Source, Ticks};
 
 use super::notes::{NOTE, Note};
@@ -92,6 +93,24 @@ fn a_burst_of_responses_is_kept_only_for_a_while() {
     }
     cluster.elect(1);
     cluster.elect(0);
+    (0..16).for_each(|_| cluster.pass(HEARTBEAT));
+    assert_eq!(ask(&mut cluster), [Said::Expired, Said::Expired, Said::Applied]);
+}
+
+#[test]
+fn a_burst_is_kept_for_as_long_as_clients_wait_for_it() {
+    let mut limits = LongLimits::new(30_000, 1025);
+    limits.grace = Ticks(4 * HEARTBEAT);
+    let mut cluster = formed([Program { limits: Some(limits), ..HOST }; 3]);
+    cluster.inquire();
+    let sessions = [1, 2, 3].map(|client| (client, cluster.session(client)));
+    let ask = |cluster: &mut Cluster| sessions.map(|session| respond(cluster, session, 1, 1025));
+    ask(&mut cluster);
+    for _ in 0..32 {
+        cluster.node(0).keep_responses();
+        cluster.pass(HEARTBEAT);
+    }
+    assert_eq!(ask(&mut cluster), [Said::Applied, Said::Applied, Said::Applied]);
     (0..16).for_each(|_| cluster.pass(HEARTBEAT));
     assert_eq!(ask(&mut cluster), [Said::Expired, Said::Expired, Said::Applied]);
 }
