@@ -40,6 +40,8 @@ pub struct Superseded {
     pub epoch: Epoch,
     /// Where it has answered.
     pub at: SocketAddr,
+    /// Whether it answers only those who have its key.
+    pub is_sealed: bool,
 }
 
 impl Lineage {
@@ -129,8 +131,9 @@ impl Lineage {
                 ["overruled", epoch] => it.overruled.push(parse_epoch(epoch)?),
                 ["superseded", epoch, at] => {
                     let (epoch, at) = (parse_epoch(epoch)?, at.parse().ok()?);
-                    it.superseded = Some(Superseded { epoch, at });
+                    it.superseded = Some(Superseded { epoch, at, is_sealed: false });
                 }
+                ["sealed"] => it.superseded.as_mut()?.is_sealed = true,
                 // A later version may add lines.
                 _ => {}
             }
@@ -157,13 +160,15 @@ impl fmt::Display for Lineage {
             .iter()
             .try_for_each(|(version, date)| writeln!(f, "listed {version} {date}"))?;
         self.overruled.iter().try_for_each(|epoch| writeln!(f, "overruled {epoch}"))?;
-        self.superseded.iter().try_for_each(|it| writeln!(f, "superseded {} {}", it.epoch, it.at))
+        let Some(Superseded { epoch, at, is_sealed }) = self.superseded else { return Ok(()) };
+        writeln!(f, "superseded {epoch} {at}")?;
+        if is_sealed { writeln!(f, "sealed") } else { Ok(()) }
     }
 }
 
 impl fmt::Display for Superseded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { epoch, at } = self;
+        let Self { epoch, at, .. } = self;
         write!(
             f,
             "the node has stopped, and keeps its data: the node at {at} runs a restored or recovered \

@@ -47,7 +47,14 @@ pub fn run(arguments: &ResumeArguments) -> io::Result<()> {
     file.map_or(Ok(()), start_own_node)
 }
 
-fn check_stopped(Superseded { epoch, at }: Superseded) -> io::Result<()> {
+fn check_stopped(Superseded { epoch, at, is_sealed }: Superseded) -> io::Result<()> {
+    // It would ignore the question, and pass for stopped.
+    if is_sealed != key::keys().is_some() {
+        let advice = if is_sealed { "pass the node's --key-file" } else { "use no key" };
+        return Err(io::Error::other(format!(
+            "cannot ask whether the other cluster still runs at {at}: {advice}; nothing was changed"
+        )));
+    }
     let statuses = key::session(&[server(at)])?.statuses_at([at], ANSWER_LIMIT);
     statuses.iter().all(|(_, status)| status.epoch != epoch).ok_or_else(|| {
         io::Error::other(format!(

@@ -65,6 +65,7 @@ fn a_mistaken_recovery_is_taken_back() {
 
     for host in [&b, &w] {
         assert_refused(&host.run(&["resume"], ""), "both would serve");
+        assert_refused(&run(&["resume", &host.path("data")]), "pass the node's --key-file");
         succeeded(host.run(&["resume", "--ignore-running"], ""));
     }
     assert_go_on(&[&b, &w, &a]);

@@ -242,7 +242,8 @@ impl Succession {
         member: Option<NodeId>,
         (at, theirs): &Answer,
     ) -> Option<Superseded> {
-        let (ours, why) = (self.standing(node), Superseded { epoch: theirs.epoch, at: *at });
+        let ours = self.standing(node);
+        let why = Superseded { epoch: theirs.epoch, at: *at, is_sealed: self.is_sealed };
         if self.lineage.overruled.contains(&theirs.epoch) {
             return None;
         }
