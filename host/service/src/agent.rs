@@ -531,6 +531,13 @@ impl Agent {
                 self.report.left = old.left.clone().or_else(|| Some(self.silent_departure.into()));
             }
         }
+        // The operator may have repaired it since the last inspection. If not, it is reported again.
+        if self.placement.is_paused()
+            && !view.is_paused
+            && let Phase::Running(monitor) = &mut self.phase
+        {
+            monitor.on_inspection(None);
+        }
         self.placement.on_view(view, now);
     }
 

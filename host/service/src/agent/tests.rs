@@ -315,6 +315,16 @@ fn a_service_in_maintenance_is_left_alone_but_still_needs_its_lock() {
 }
 
 #[test]
+fn a_fault_from_the_maintenance_counts_only_if_it_is_found_again() {
+    let mut bench = Bench::running(json!({}));
+    bench.handle(Event::View(View { is_paused: true, ..line(&["b", "a"]) }));
+    assert_eq!(bench.crash(), []);
+    bench.handle(Event::View(line(&["b", "a"])));
+    assert_eq!(bench.settle(), []);
+    assert!(bench.crash().iter().any(|action| STOP.contains(action)));
+}
+
+#[test]
 fn a_holder_that_failed_during_maintenance_lets_a_standby_queue_first() {
     let view = |is_paused, machines| {
         let reports = ["a", "b"].map(|name| (name.into(), Report::default())).into();

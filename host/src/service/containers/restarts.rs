@@ -73,6 +73,7 @@ impl Containers {
         known.since = Some(SystemTime::now());
         known.settled.clear();
         known.needed.clear();
+        known.restarts.clear();
     }
 
     /// Sets until when containers may be restarted, on the lock's clock. It does not block.

@@ -211,6 +211,20 @@ fn a_container_that_ran_before_the_start_is_restarted_even_after_a_step_of_the_c
 }
 
 #[test]
+fn a_container_that_ended_before_a_start_by_hand_is_left_alone() {
+    let (daemon, _) = Daemon::start();
+    let containers = started(&daemon);
+    daemon.set(0, "StartedAt", json!("2020-01-01T00:00:00Z"));
+    containers.supervise("unit", || Stage::Up).unwrap();
+    daemon.set(0, "State", json!("exited"));
+    daemon.set(0, "ExitCode", json!(1));
+    daemon.set(0, "FinishedAt", json!("2020-01-01T00:00:01Z"));
+    containers.begin("unit");
+    assert_eq!(containers.supervise("unit", || Stage::Up).unwrap(), None);
+    assert_eq!(restart(&containers), [""; 0]);
+}
+
+#[test]
 fn nothing_is_restarted_without_the_lock_or_while_the_unit_starts_or_stops() {
     let (past, ever) = (Some(Duration::ZERO), Some(Duration::MAX));
     for (until, stage) in
