@@ -98,6 +98,9 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
             .trust_snapshots()
             .compare_snapshots(Duration::from_secs(60))
     };
+    if arguments.founds() {
+        arguments.data_dir().map_or(Ok(()), crate::setup::make_for_owner)?;
+    }
     let Some(mut opened) = open(arguments, timing, server)? else { return Ok(()) };
     if arguments.founds() {
         opened.steps.run()?;

@@ -21,7 +21,7 @@ mod site;
 pub mod survey;
 mod unit;
 
-pub use site::leave_to_owner;
+pub use site::{leave_to_owner, make_for_owner};
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -189,6 +189,22 @@ pub fn hand_over(directory: &Path, account: Option<Owner>) -> io::Result<()> {
     paths.try_for_each(|path| lchown(&path, Some(user), Some(group)).map_err(named(&path)))
 }
 
+/// If root is about to create a directory within another user's, creates it for that user.
+///
+/// # Errors
+/// If that fails.
+pub fn make_for_owner(directory: &Path) -> io::Result<()> {
+    let directory = std::path::absolute(directory)?;
+    let Some(parent) = directory.parent().filter(|_| !directory.exists()) else { return Ok(()) };
+    make_for_owner(parent)?;
+    let owner = parent.metadata().ok().as_ref().and_then(Owner::of);
+    let Some(Owner { user, group }) = owner.filter(|it| it.user != 0 && is_root()) else {
+        return Ok(());
+    };
+    files::make_directory(&directory, 0o700)?;
+    lchown(&directory, Some(user), Some(group)).map_err(named(&directory))
+}
+
 /// Gives what root has written into another user's directory to that user.
 ///
 /// # Errors

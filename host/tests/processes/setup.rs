@@ -2,7 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::io::{BufRead, BufReader, Read, Write};
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
@@ -193,6 +193,21 @@ fn invite_warns_a_user_who_cannot_read_the_data_directory() {
     let errors = String::from_utf8_lossy(&ended.stderr);
     assert!(ended.status.success() && ended.stdout.starts_with(b"coracle1-"), "{errors}");
     assert!(errors.contains("warning: old machines may refuse this invitation"), "{errors}");
+}
+
+#[test]
+#[ignore = "needs root: run tests/run disks"]
+fn root_founds_a_cluster_for_the_owner_of_its_place() {
+    const NOBODY: u32 = 65534;
+    let a = Machine::new("a");
+    fs::create_dir(a.path("home")).unwrap();
+    chown(a.path("home"), Some(NOBODY), Some(NOBODY)).unwrap();
+    let flags = ["--id", "1", "--listen", &a.address, "--data-dir", &a.path("home/new/node")];
+    let ended = Command::new(CORACLE).args(["node", "--found"]).args(flags).output().unwrap();
+    assert!(ended.status.success(), "{ended:?}");
+    for path in ["home/new", "home/new/node", "home/new/node/state"] {
+        assert_eq!(fs::metadata(a.path(path)).unwrap().uid(), NOBODY, "{path}");
+    }
 }
 
 #[track_caller]
