@@ -62,9 +62,9 @@ pub struct LimitArguments {
     /// Let the leader answer reads without contacting a majority. Use it on every node that may
     /// lead, and never on virtual machines that may be paused
     ///
-    /// The lease relies on the node's clock. On Linux that keeps running during sleep; elsewhere,
-    /// disable sleep. A virtual machine's clock stops while it is paused or migrated. No
-    /// --clock-drift covers that, and reads could be stale.
+    /// The lease relies on the node's clock, which keeps running during sleep. A virtual machine's
+    /// clock stops while it is paused or migrated. No --clock-drift covers that, and reads could be
+    /// stale.
     #[arg(long, requires = "clock_drift", help_heading = "Read leases")]
     lease: bool,
     /// Maximum rate error of any node's clock, such as 0.1%, or 8.4% with chrony; a worse clock can
