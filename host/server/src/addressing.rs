@@ -108,8 +108,8 @@ fn of_family(addresses: &[SocketAddr], is_ipv4: bool) -> Option<SocketAddr> {
 }
 
 pub(crate) fn preferred(name: &str, addresses: &[SocketAddr]) -> io::Result<SocketAddr> {
-    let older = of_family(addresses, true);
-    older.or_else(|| addresses.first().copied()).ok_or_else(|| none_found(name))
+    let ipv4 = of_family(addresses, true);
+    ipv4.or_else(|| addresses.first().copied()).ok_or_else(|| none_found(name))
 }
 
 fn none_found(name: &str) -> Error {
@@ -119,13 +119,13 @@ fn none_found(name: &str) -> Error {
 /// Resolves servers in one address family, since a client has one socket. Names that do not resolve
 /// are skipped with a warning, unless none does.
 fn in_one_family(names: &[&str]) -> io::Result<Vec<SocketAddr>> {
-    let mut found = found_of(names, LOOKUP_LIMIT)?;
+    let mut found = resolve_in_time(names, LOOKUP_LIMIT)?;
     if found.len() < names.len() {
         let deadline = Instant::now() + LOOKUP_LIMIT;
         while found.len() < names.len() && Instant::now() < deadline && !answers(&found) {
-            // The only server that runs may be a missing one.
+            // An unresolved name may be the only server that runs.
             thread::sleep(PAUSE);
-            if let Ok(again) = found_of(names, PAUSE)
+            if let Ok(again) = resolve_in_time(names, PAUSE)
                 && again.len() > found.len()
             {
                 found = again;
@@ -139,7 +139,7 @@ fn in_one_family(names: &[&str]) -> io::Result<Vec<SocketAddr>> {
         found.iter().map(|(_, it)| of_family(it, is_ipv4)).collect::<Option<Vec<SocketAddr>>>()
     };
     match (all(true), all(false)) {
-        (Some(older), Some(newer)) => Ok(one_of(older, newer)),
+        (Some(ipv4), Some(ipv6)) => Ok(one_of(ipv4, ipv6)),
         (Some(all), None) | (None, Some(all)) => Ok(all),
         (None, None) => {
             let first = found.first().map(|(name, addresses)| preferred(name, addresses));
@@ -153,7 +153,7 @@ fn in_one_family(names: &[&str]) -> io::Result<Vec<SocketAddr>> {
 ///
 /// # Errors
 /// If none resolves, or one is malformed.
-fn found_of<'a>(
+fn resolve_in_time<'a>(
     names: &[&'a str],
     patience: Duration,
 ) -> io::Result<Vec<(&'a str, Vec<SocketAddr>)>> {
@@ -174,10 +174,10 @@ fn found_of<'a>(
     }
 }
 
-/// Whether a node answers at one of these.
+/// Whether a node answers at one of these addresses.
 fn answers(found: &[(&str, Vec<SocketAddr>)]) -> bool {
     let addresses: Vec<SocketAddr> = found.iter().flat_map(|(_, all)| all).copied().collect();
-    family::is_newer_only(&[], &addresses)
+    family::answers_on_ipv6_only(&[], &addresses)
 }
 
 /// The listed servers that resolve in time, in the address family of `own`.
@@ -187,8 +187,8 @@ pub(crate) fn known_servers(list: &str, own: SocketAddr, network: &dyn Network) 
     found.filter_map(|addresses| of_family(&addresses, own.is_ipv4())).collect()
 }
 
-fn one_of(older: Vec<SocketAddr>, newer: Vec<SocketAddr>) -> Vec<SocketAddr> {
-    if family::is_newer_only(&older, &newer) { newer } else { older }
+fn one_of(ipv4: Vec<SocketAddr>, ipv6: Vec<SocketAddr>) -> Vec<SocketAddr> {
+    if family::answers_on_ipv6_only(&ipv4, &ipv6) { ipv6 } else { ipv4 }
 }
 
 /// Resolves another node's name. `localhost` has both families, whatever the resolver says.
@@ -320,11 +320,11 @@ mod tests {
 
     #[test]
     fn a_static_program_says_where_it_looks_for_names() {
-        let said =
+        let message =
             |is_musl| not_found("a.local:7", &Error::other("Try again"), is_musl).to_string();
-        assert_eq!(said(false), "a.local:7: Try again");
+        assert_eq!(message(false), "a.local:7: Try again");
         assert!(
-            said(true)
+            message(true)
                 .starts_with("a.local:7: Try again (this static program ignores nsswitch.conf")
         );
     }
@@ -394,8 +394,8 @@ mod tests {
 
     #[test]
     fn a_name_of_both_families_means_the_one_in_which_a_node_answers() {
-        let (older, newer) = (Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into());
-        let (first, second, third) = (node(older), node(newer), node(newer));
+        let (ipv4, ipv6) = (Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into());
+        let (first, second, third) = (node(ipv4), node(ipv6), node(ipv6));
         let start = coracle_udp::Stopwatch::start();
         assert_eq!(any_address(&format!("localhost:{first}")).unwrap(), loopback(first));
         assert_eq!(any_address(&format!("LocalHost:{second}")).unwrap(), loopback_v6(second));
@@ -403,10 +403,10 @@ mod tests {
             addresses(&format!("localhost:{third},[::1]:{second}")),
             Ok([third, second].map(|port| loopback_v6(port).to_string()).into())
         );
-        let free = UdpSocket::bind((older, 0)).unwrap().local_addr().unwrap().port();
+        let free = UdpSocket::bind((ipv4, 0)).unwrap().local_addr().unwrap().port();
         assert_eq!(any_address(&format!("localhost:{free}")).unwrap(), loopback(free));
         assert!(start.elapsed() < Duration::from_secs(1), "a closed port is not waited for");
-        let held = UdpSocket::bind((older, 0)).unwrap().local_addr().unwrap().port();
+        let held = UdpSocket::bind((ipv4, 0)).unwrap().local_addr().unwrap().port();
         assert_eq!(local_servers([held, second].into_iter())[1].address, loopback_v6(second));
     }
 

@@ -26,7 +26,7 @@ pub struct Why {
     retry: Option<Arc<Retry>>,
 }
 
-/// What it takes to send a command again in its session.
+/// The state needed to resend a command in its session.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Retry {
     pub ticket: Vec<u8>,
@@ -193,7 +193,7 @@ pub enum Effect {
     MayStill,
     MayBeRetried,
     /// Every copy that was answered was refused as busy.
-    TurnedAway,
+    RefusedAsBusy,
     /// An operator's request, which no session deduplicates.
     MayBeDone,
     MayBeFounded,
@@ -213,7 +213,7 @@ impl Effect {
             Self::MayBeRetried => {
                 "; it may still take effect; retrying in the same session is safe"
             }
-            Self::TurnedAway => {
+            Self::RefusedAsBusy => {
                 "; it has not taken effect, unless a delayed copy of the request still arrives; \
                  retrying in the same session is safe"
             }
@@ -250,7 +250,7 @@ pub fn ended(outcome: &Outcome<'_>) -> Failure {
         Outcome::Refused { refusal, fate } => by_refusal(*fate, refused(*refusal)),
         Outcome::SessionExpired => Effect::MayHave
             .after(Reason::SessionLost.because("the cluster no longer knows this session")),
-        Outcome::EpochEnded => Failure::Unknown(formed_anew(
+        Outcome::EpochEnded => Failure::Unknown(epoch_ended(
             ": the command can no longer take effect, but may have done so before",
         )),
         Outcome::AnswerTooLong { bytes } => {
@@ -334,7 +334,7 @@ pub fn member_ended() -> Why {
 }
 
 /// The cause if the epoch has ended. The `consequence` continues the sentence.
-pub fn formed_anew(consequence: &str) -> Why {
+pub fn epoch_ended(consequence: &str) -> Why {
     Reason::SessionLost.because(format_args!(
         "the cluster was formed again and has lost some or all of its data{consequence}"
     ))

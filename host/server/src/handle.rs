@@ -41,7 +41,7 @@ pub struct Handle<M: ThreadMachine> {
     on_queued: Option<Waker>,
     ending: Arc<Ending>,
     admission: Arc<Admission>,
-    /// Asks for the end when the last handle that has it is gone.
+    /// Stops the member when the last handle that holds it is dropped.
     _guard: Option<Arc<Guard<M>>>,
 }
 
@@ -61,14 +61,14 @@ pub enum End {
 pub struct Ending {
     /// The member's thread, which created this.
     thread: ThreadId,
-    told: Mutex<Told>,
+    state: Mutex<EndState>,
     changed: Condvar,
     /// The member's views, once a handle has asked for them.
     views: OnceLock<Views>,
 }
 
 #[derive(Default)]
-struct Told {
+struct EndState {
     end: Option<Result<End, String>>,
     is_held: bool,
 }
@@ -390,20 +390,20 @@ impl<M: ThreadMachine> Handle<M> {
         if self.is_own_thread() {
             return Err(io::Error::other(OWN_THREAD));
         }
-        let mut told = self.ending.lock();
+        let mut state = self.ending.lock();
         loop {
-            if let Some(end) = told.end.as_ref().filter(|_| !told.is_held) {
+            if let Some(end) = state.end.as_ref().filter(|_| !state.is_held) {
                 return end.clone().map_err(io::Error::other);
             }
-            told = self.ending.changed.wait(told).unwrap_or_else(PoisonError::into_inner);
+            state = self.ending.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
     }
 
     /// Whether the member has not ended yet.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        let told = self.ending.lock();
-        told.end.is_none() || told.is_held
+        let state = self.ending.lock();
+        state.end.is_none() || state.is_held
     }
 
     pub(crate) fn contact(&self) -> Pending<Contact> {
@@ -503,7 +503,7 @@ impl Default for Ending {
     fn default() -> Self {
         Self {
             thread: thread::current().id(),
-            told: Mutex::default(),
+            state: Mutex::default(),
             changed: Condvar::new(),
             views: OnceLock::new(),
         }
@@ -511,8 +511,8 @@ impl Default for Ending {
 }
 
 impl Ending {
-    /// The first end counts.
-    pub fn tell(&self, end: Result<End, String>) {
+    /// Publishes the member's end. Only the first call has an effect.
+    pub fn publish(&self, end: Result<End, String>) {
         // A program may keep its `Steps` long after their end, and must not take itself for the leader.
         let end_views = || self.views.get().into_iter().for_each(Views::end);
         end_views();
@@ -522,7 +522,7 @@ impl Ending {
         end_views();
     }
 
-    fn lock(&self) -> MutexGuard<'_, Told> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, EndState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -186,9 +186,9 @@ impl Inquiries {
         limit: Ticks,
     ) -> Vec<(SocketAddr, Status)> {
         let nodes: Vec<SocketAddr> = members.iter().map(|(_, address)| *address).collect();
-        let mut told = self.statuses(&nodes, limit).await;
-        told.retain(|(address, status)| members.contains(&(status.member.id, *address)));
-        told
+        let mut answers = self.statuses(&nodes, limit).await;
+        answers.retain(|(address, status)| members.contains(&(status.member.id, *address)));
+        answers
     }
 
     /// Like [`locate`](Self::locate), but by id.
@@ -208,7 +208,7 @@ impl Inquiries {
             other => return Err(other.into_reason()),
         };
         if first.list.members.is_empty() {
-            return Ok(self.find_list(servers, BRIEFLY, |_| true).await.unwrap_or(first));
+            return Ok(self.find_list(servers, SHORT_TIMEOUT, |_| true).await.unwrap_or(first));
         }
         Ok(first)
     }
@@ -495,4 +495,4 @@ impl fmt::Display for NoAnswer {
 }
 
 /// The time for an answer from a node that may be down.
-pub const BRIEFLY: Ticks = Ticks(500_000);
+pub const SHORT_TIMEOUT: Ticks = Ticks(500_000);

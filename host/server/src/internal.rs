@@ -142,7 +142,7 @@ forward! {
         fn members_at(self: &mut Self, place: usize) -> Result<MemberList, Failure>;
         fn needs_upgrade(self: &mut Self) -> Result<bool, Failure>;
         fn now(self: &Self) -> Duration;
-        fn on_progress(self: &mut Self, told: impl FnMut(usize, usize) + Send + Sync + UnwindSafe + RefUnwindSafe + 'static);
+        fn on_progress(self: &mut Self, callback: impl FnMut(usize, usize) + Send + Sync + UnwindSafe + RefUnwindSafe + 'static);
         fn open_without_copies(self: &mut Self);
         fn pace(self: &mut Self, shortest: Duration, longest: Duration);
         fn prefer(self: &mut Self, server: SocketAddr);
@@ -176,7 +176,7 @@ forward! {
 }
 
 forward! {
-    /// What it needs from a [`Warning`].
+    /// What `health` needs from a [`Warning`].
     pub trait WarningInternals[];
     impl[] WarningInternals for Warning {
         fn diagnosis(self: &Self) -> Diagnosis;

@@ -19,7 +19,8 @@ use crate::storage::{Note, read_note};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lineage {
     pub(crate) epoch: Epoch,
-    /// The clusters that this one was restored or recovered from, or in whose place. The latest is first.
+    /// The clusters that this one was restored or recovered from, or that it replaces. The latest
+    /// is first.
     pub ancestors: Vec<Epoch>,
     pub(crate) renewal: Option<Renewal>,
     pub(crate) stage: Stage,

@@ -518,7 +518,8 @@ impl<M: ThreadMachine> Member<M> {
         self.poll_output(out)?;
         // Other nodes wait for these datagrams, so they go before logging and maintenance.
         out.flush();
-        // Without a leader, each answer may be news. Changes to the log alone are not.
+        // Without a leader, each answer may change what is logged. Changes to the log alone are
+        // not.
         let is_due = self.now >= self.maintenance_at
             || self.view.leader.is_none()
             || self.view.is_outdated(&self.node);

@@ -418,7 +418,7 @@ impl<M: ThreadMachine> Server<M> {
     /// If it lacks a directory or keys that it [needs](Self), an address does not resolve or stays in
     /// use, the directory is unusable, options conflict, or the cluster to join does not answer.
     pub fn start(self) -> io::Result<Handle<M>> {
-        let (tell, told) = sync_channel(1);
+        let (sender, receiver) = sync_channel(1);
         let name = self.id.or(self.roster.as_ref().map(|roster| roster.id)).unwrap_or_default();
         // The node, including its state machine, is built on the stack.
         let stack = STACK_BYTES + 4 * (size_of::<HostNode<M>>() + self.boxed_bytes);
@@ -430,17 +430,17 @@ impl<M: ThreadMachine> Server<M> {
                     (steps, handle)
                 }
                 // The caller of `start` waits for this.
-                Err(error) => return drop(tell.send(Err(error))),
+                Err(error) => return drop(sender.send(Err(error))),
             };
             let hold = handle.hold();
-            drop(tell.send(Ok(handle)));
+            drop(sender.send(Ok(handle)));
             if let Err(error) = steps.run_on_own_thread() {
                 log::error!("Node {name} has ended: {error}");
             }
             drop(steps);
             drop(hold);
         })?;
-        told.recv().unwrap_or_else(|_| Err(io::Error::other("its thread has panicked")))
+        receiver.recv().unwrap_or_else(|_| Err(io::Error::other("its thread has panicked")))
     }
 
     /// Prepares the member for a program that drives it from its own event loop.

@@ -333,9 +333,9 @@ impl Session {
     /// Sets a callback that gets the bytes transferred so far and their total, for long requests and replies.
     pub(crate) fn on_progress(
         &mut self,
-        told: impl FnMut(usize, usize) + Send + Sync + UnwindSafe + RefUnwindSafe + 'static,
+        callback: impl FnMut(usize, usize) + Send + Sync + UnwindSafe + RefUnwindSafe + 'static,
     ) {
-        self.progress = Some(Box::new(told));
+        self.progress = Some(Box::new(callback));
     }
 
     /// The servers, with the ids learned so far. Members that the session follows come after those
@@ -371,20 +371,20 @@ impl Session {
 
     /// Finds the current leader, starting with the node that answered last.
     pub fn leader(&mut self) -> Option<NodeId> {
-        self.reign().map(|(leader, _)| leader)
+        self.leader_and_term().map(|(leader, _)| leader)
     }
 
     /// Finds the current leader and its term.
-    fn reign(&mut self) -> Option<(NodeId, Term)> {
+    fn leader_and_term(&mut self) -> Option<(NodeId, Term)> {
         let limits = self.limits;
         self.limits.status = STATUS_LIMIT;
-        let reign = self.places_from_answered().find_map(|place| {
+        let leader_and_term = self.places_from_answered().find_map(|place| {
             let status = self.status(place).ok()?;
             // A node that knows a leader is in that leader's term.
             Some((status.leader?, status.term))
         });
         self.limits = limits;
-        reign
+        leader_and_term
     }
 
     /// Fetches the status of the server at this place in the list.

@@ -216,7 +216,7 @@ impl Settings {
         }
         let others: Vec<NodeId> = roster.others.iter().map(|peer| peer.id).collect();
         let memory = memory(self.log_bytes, self.log_entries);
-        self.tell(roster.id, recovered.hard.as_ref());
+        self.log_start(roster.id, recovered.hard.as_ref());
         let raft = raft(&storage, &recovered, (&options, &others), (memory, random))?;
         let mut node = self.assemble(raft, storage, machine);
         node.need_copies(self.least_copies);
@@ -265,7 +265,7 @@ impl Settings {
         (storage, ballot): (&HostStorage, Option<Ballot>),
         random: ChaCha8Rng,
     ) -> io::Result<HostRaft> {
-        self.tell(roster.id, ballot.as_ref().map(|ballot| &ballot.hard));
+        self.log_start(roster.id, ballot.as_ref().map(|ballot| &ballot.hard));
         match &ballot {
             Some(ballot) => info!(
                 "Node {} continues as a witness from its directory, in term {}",
@@ -319,7 +319,7 @@ impl Settings {
     }
 
     /// Logs how an empty directory is treated, or that the first start is over.
-    fn tell(&self, id: NodeId, hard: Option<&HardState>) {
+    fn log_start(&self, id: NodeId, hard: Option<&HardState>) {
         let is_blank = hard.is_none_or(|hard| hard.epoch == Epoch(0));
         match (self.data_dir.is_some(), is_blank, self.is_first_start) {
             (true, true, true) => info!(

@@ -474,7 +474,7 @@ impl Timed {
 
     /// Only the leader's next attempt shows whether there is space again, and there may be none.
     fn refuses_snapshot(&self) -> bool {
-        self.refused_at.is_some() && self.clock.since(self.refused_at) < REFUSAL_LASTS
+        self.refused_at.is_some() && self.clock.since(self.refused_at) < REFUSAL_DURATION
     }
 
     fn stage(
@@ -804,6 +804,6 @@ pub(crate) fn take(path: &Path) -> Result<Directory, DiskError> {
 
 /// The folder in a directory in which a restore writes its files first.
 pub const STAGING: &str = ".restore";
-const REFUSAL_LASTS: Ticks = Ticks(15_000_000);
+const REFUSAL_DURATION: Ticks = Ticks(15_000_000);
 const LOCK_LIMIT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(20);

@@ -54,7 +54,7 @@ struct InFlight {
     number: u64,
     bytes: u16,
     at: Ticks,
-    /// Whether its commands were already given up for lost.
+    /// Whether its commands were already declared lost.
     is_repeated: bool,
 }
 
@@ -111,7 +111,7 @@ impl Stream {
             || self.bundle.is_empty() && (self.may_probe || self.in_flight.is_empty())
     }
 
-    /// The length of reply that a command pays for, or `None` if a bundle has no room for that.
+    /// The reply length that a command reserves, or `None` if a bundle has no room for that.
     pub fn reply_bytes(&self, at_least: usize) -> Option<u16> {
         let bytes = (self.response_bytes + REPLY_OVERHEAD).max(at_least);
         u16::try_from(bytes).ok().filter(|bytes| *bytes <= MAX_REPLY_BYTES)

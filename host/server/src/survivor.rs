@@ -163,17 +163,20 @@ impl<M: StateMachine> Recovery<M> {
 pub(crate) fn check_user(path: &Path) -> Result<(), Failure> {
     let path = std::path::absolute(path).map_err(refused)?;
     let existing = path.ancestors().find(|folder| folder.exists()).unwrap_or(&path);
-    if Owner::of(existing).map_err(refused)?.is_served_by_root() {
+    if Owner::of(existing).map_err(refused)?.needs_chown() {
         let existing = existing.display();
         return Err(refused(format!("{existing} belongs to another user: run this as that user")));
     }
     Ok(())
 }
 
-/// Makes the node a cluster of its own, durably. If it `scatters`, the first index is random.
-fn found<M: StateMachine>(node: &mut HostNode<M>, scatters: bool) -> Result<EntryId, Failure> {
+/// Makes the node a cluster of its own, durably. If it `randomizes_index`, the first index is random.
+fn found<M: StateMachine>(
+    node: &mut HostNode<M>,
+    randomizes_index: bool,
+) -> Result<EntryId, Failure> {
     node.allow_wide_sessions();
-    node.found_alone_with(scatters).map_err(|error| {
+    node.found_alone_with(randomizes_index).map_err(|error| {
         // Polling reveals the error of a failed storage.
         match node.poll(&mut vec![0; usize::from(DATAGRAM_BYTES)]) {
             Err(NodeError::Storage(error)) => Failure::unknown(error.to_string()),

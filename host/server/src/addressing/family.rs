@@ -12,58 +12,61 @@ use crate::platform;
 
 /// Whether nodes answer over IPv6 only. All addresses are probed at once. The system reports closed
 /// ports, so a local node is found without waiting.
-pub fn is_newer_only(older: &[SocketAddr], newer: &[SocketAddr]) -> bool {
-    let (mut older, mut newer) = (Asked::new(older), Asked::new(newer));
+pub fn answers_on_ipv6_only(ipv4: &[SocketAddr], ipv6: &[SocketAddr]) -> bool {
+    let (mut ipv4, mut ipv6) = (Probes::new(ipv4), Probes::new(ipv6));
     let mut deadline = Instant::now() + PROBE_LIMIT;
     let mut next = Instant::now();
     loop {
         let now = Instant::now();
         if now >= next {
-            older.ask();
-            newer.ask();
-            next = now + REPEAT;
+            ipv4.send_all();
+            ipv6.send_all();
+            next = now + RESEND_INTERVAL;
         }
-        match (older.hear(), newer.hear()) {
-            (Said::Answer, _) | (_, Said::Refusal) => return false,
-            (Said::Refusal, Said::Answer) => return true,
-            (Said::Nothing, Said::Answer) => deadline = deadline.min(now + LEAD),
-            (Said::Nothing | Said::Refusal, Said::Nothing) => {}
+        match (ipv4.receive(), ipv6.receive()) {
+            (ProbeResult::Answer, _) | (_, ProbeResult::Refusal) => return false,
+            (ProbeResult::Refusal, ProbeResult::Answer) => return true,
+            (ProbeResult::Nothing, ProbeResult::Answer) => {
+                deadline = deadline.min(now + IPV4_GRACE);
+            }
+            (ProbeResult::Nothing | ProbeResult::Refusal, ProbeResult::Nothing) => {}
         }
         if now >= deadline {
-            return newer.has_answered;
+            return ipv6.has_answered;
         }
         thread::sleep(PAUSE);
     }
 }
 
 /// Status probes to the servers of one family.
-struct Asked {
+struct Probes {
     /// The probes that may still be answered.
     sockets: Vec<(UdpSocket, Vec<u8>)>,
     has_answered: bool,
 }
 
-enum Said {
+enum ProbeResult {
     Answer,
     Nothing,
     /// The port is closed.
     Refusal,
 }
 
-impl Asked {
+impl Probes {
     fn new(servers: &[SocketAddr]) -> Self {
-        let sockets = servers.iter().filter_map(|to| Some((connect(*to).ok()?, question(*to)?)));
+        let sockets =
+            servers.iter().filter_map(|to| Some((connect(*to).ok()?, status_request(*to)?)));
         Self { sockets: sockets.collect(), has_answered: false }
     }
 
-    fn ask(&self) {
-        for (socket, question) in &self.sockets {
+    fn send_all(&self) {
+        for (socket, request) in &self.sockets {
             // The next receive reports a failure.
-            let _sent = socket.send(question);
+            let _sent = socket.send(request);
         }
     }
 
-    fn hear(&mut self) -> Said {
+    fn receive(&mut self) -> ProbeResult {
         let mut has_answered = self.has_answered;
         let mut buffer = [0; DATAGRAM_BYTES as usize];
         self.sockets.retain(|(socket, _)| match socket.recv(&mut buffer) {
@@ -75,9 +78,9 @@ impl Asked {
         });
         self.has_answered = has_answered;
         match (has_answered, self.sockets.is_empty()) {
-            (true, _) => Said::Answer,
-            (false, false) => Said::Nothing,
-            (false, true) => Said::Refusal,
+            (true, _) => ProbeResult::Answer,
+            (false, false) => ProbeResult::Nothing,
+            (false, true) => ProbeResult::Refusal,
         }
     }
 }
@@ -95,7 +98,7 @@ fn connect(to: SocketAddr) -> io::Result<UdpSocket> {
 }
 
 /// Encodes a status request.
-fn question(address: SocketAddr) -> Option<Vec<u8>> {
+fn status_request(address: SocketAddr) -> Option<Vec<u8>> {
     let mut client = platform::client(&[Server { address, id: None }]).ok()?;
     client.status(Some(0)).ok()?;
     match client.poll(&mut [0; DATAGRAM_BYTES as usize])? {
@@ -106,6 +109,6 @@ fn question(address: SocketAddr) -> Option<Vec<u8>> {
 
 const PROBE_LIMIT: Duration = Duration::from_millis(500);
 /// How long to wait for an IPv4 answer after an IPv6 one.
-const LEAD: Duration = Duration::from_millis(50);
-const REPEAT: Duration = Duration::from_millis(100);
+const IPV4_GRACE: Duration = Duration::from_millis(50);
+const RESEND_INTERVAL: Duration = Duration::from_millis(100);
 const PAUSE: Duration = Duration::from_micros(100);

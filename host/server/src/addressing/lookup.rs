@@ -21,17 +21,17 @@ type Answer = (usize, io::Result<Vec<SocketAddr>>);
 impl Lookup {
     /// Starts the lookups. Numeric addresses resolve at once.
     pub fn begin(names: &[&str]) -> Self {
-        let (tell, answers) = channel();
+        let (sender, answers) = channel();
         let look_up = |(place, name): (usize, &&str)| {
             let name = (*name).to_owned();
             if let Some(found) = numeric(&name) {
                 return found;
             }
             let waits = format!("{name}: the name server has not answered yet");
-            let tell = tell.clone();
+            let sender = sender.clone();
             thread::Builder::new().name("names".to_owned()).spawn(move || {
                 // The receiver may have stopped waiting.
-                let _told = tell.send((place, look_up_other(&name)));
+                let _sent = sender.send((place, look_up_other(&name)));
             })?;
             Err(Error::new(ErrorKind::AddrNotAvailable, waits))
         };

@@ -16,8 +16,8 @@ pub struct Own {
     listen: SocketAddr,
     /// The name to advertise, and its address.
     advertised: Option<(String, SocketAddr)>,
-    /// Whether it was logged as unreachable.
-    is_told: bool,
+    /// Whether the warning that it is unreachable has been logged.
+    has_warned: bool,
 }
 
 impl Own {
@@ -36,7 +36,7 @@ impl Own {
             Ok::<_, io::Error>((name.to_owned(), found))
         };
         let advertised = advertised.map(find).transpose()?;
-        Ok(Self { id, listen, advertised, is_told: false })
+        Ok(Self { id, listen, advertised, has_warned: false })
     }
 
     /// The address at which `others` reach this member, if it is known. A loopback address counts
@@ -47,16 +47,17 @@ impl Own {
         missing: bool,
         network: &dyn Network,
     ) -> Option<SocketAddr> {
-        let told = self.advertised.as_ref().map(|(_, address)| *address);
-        let told = told.or_else(|| (!self.listen.ip().is_unspecified()).then_some(self.listen));
-        if let Some(told) = told.filter(|told| !told.ip().is_loopback()) {
-            return Some(told);
+        let configured = self.advertised.as_ref().map(|(_, address)| *address);
+        let configured =
+            configured.or_else(|| (!self.listen.ip().is_unspecified()).then_some(self.listen));
+        if let Some(configured) = configured.filter(|configured| !configured.ip().is_loopback()) {
+            return Some(configured);
         }
         let is_elsewhere = |ip: IpAddr| !ip.is_loopback() && !network.has_address(ip);
-        let near = told.filter(|_| !others.clone().any(|other| is_elsewhere(other.ip())));
-        let found = near.or_else(|| self.find(told, others.clone(), network));
-        if let Some(told) = told.filter(|_| near.is_none()) {
-            self.warn(told, found);
+        let near = configured.filter(|_| !others.clone().any(|other| is_elsewhere(other.ip())));
+        let found = near.or_else(|| self.find(configured, others.clone(), network));
+        if let Some(configured) = configured.filter(|_| near.is_none()) {
+            self.warn(configured, found);
         }
         let is_alone = others.clone().next().is_none();
         // Members that resolve or join later may be on other machines.
@@ -72,32 +73,32 @@ impl Own {
     /// The address at which the others reach this member, ignoring the advertised one.
     fn find(
         &self,
-        told: Option<SocketAddr>,
+        configured: Option<SocketAddr>,
         others: impl Iterator<Item = SocketAddr> + Clone,
         network: &dyn Network,
     ) -> Option<SocketAddr> {
         if !self.listen.ip().is_unspecified() {
             return Some(self.listen).filter(|own| !own.ip().is_loopback());
         }
-        let port = told.unwrap_or(self.listen).port();
-        let is_far = |other: &SocketAddr| !other.ip().is_loopback();
-        let has_far = others.clone().any(|other| is_far(&other));
-        let mut asked = others.filter(|other| !has_far || is_far(other));
+        let port = configured.unwrap_or(self.listen).port();
+        let is_remote = |other: &SocketAddr| !other.ip().is_loopback();
+        let has_remote = others.clone().any(|other| is_remote(&other));
+        let mut asked = others.filter(|other| !has_remote || is_remote(other));
         asked.find_map(|other| Some(SocketAddr::new(network.route(self.listen.ip(), other)?, port)))
     }
 
     /// Warns once that other machines cannot reach the configured address.
-    fn warn(&mut self, told: SocketAddr, found: Option<SocketAddr>) {
-        let Self { id, listen, is_told, .. } = self;
+    fn warn(&mut self, configured: SocketAddr, found: Option<SocketAddr>) {
+        let Self { id, listen, has_warned, .. } = self;
         // The network may not be up yet.
-        let is_lasting = found.is_some() || !listen.ip().is_unspecified();
-        if !is_lasting || std::mem::replace(is_told, true) {
+        let is_permanent = found.is_some() || !listen.ip().is_unspecified();
+        if !is_permanent || std::mem::replace(has_warned, true) {
             return;
         }
         let why = "other machines cannot reach: /etc/hosts may give that address to this machine's own name";
         match found {
             Some(found) => warn!(
-                "node {id} is to advertise {told}, which {why}; it advertises {found} instead"
+                "node {id} is to advertise {configured}, which {why}; it advertises {found} instead"
             ),
             None => warn!(
                 "node {id} listens on {listen}, which {why}; listen on 0.0.0.0:{}, or on another address",
@@ -107,8 +108,8 @@ impl Own {
     }
 
     /// Whether a listed address is still valid, because this machine still has it.
-    pub fn is_still(&self, stated: SocketAddr, network: &dyn Network) -> bool {
-        self.is_found_out()
+    pub fn is_still_valid(&self, stated: SocketAddr, network: &dyn Network) -> bool {
+        self.needs_discovery()
             && stated.port() == self.listen.port()
             && !stated.ip().is_loopback()
             && network.has_address(stated.ip())
@@ -120,7 +121,7 @@ impl Own {
     }
 
     /// Whether this member has to discover its address.
-    pub const fn is_found_out(&self) -> bool {
+    pub const fn needs_discovery(&self) -> bool {
         self.advertised.is_none() && self.listen.ip().is_unspecified()
     }
 
@@ -182,7 +183,7 @@ mod tests {
         for advertised in [None, Some("127.0.1.1:7")] {
             let mut own = own("127.0.1.1:7", advertised);
             assert_eq!(found(&mut own, &far, false), None);
-            assert!(own.is_told);
+            assert!(own.has_warned);
             let near = found(&mut own, &far[..1], false);
             assert_eq!(near.as_deref(), Some("127.0.1.1:7"), "all are on this machine");
             assert_eq!(found(&mut own, &far[..1], true), None, "another one is not known yet");
@@ -194,11 +195,11 @@ mod tests {
 
     #[test]
     fn an_address_that_was_stated_stays_while_it_belongs_to_this_machine() {
-        let is_still = |listen, stated: &str| {
-            own(listen, None).is_still(stated.parse().unwrap(), &SystemNetwork)
+        let is_still_valid = |listen, stated: &str| {
+            own(listen, None).is_still_valid(stated.parse().unwrap(), &SystemNetwork)
         };
-        assert!(!is_still("0.0.0.0:7", ELSEWHERE), "it is gone");
-        assert!(!is_still("0.0.0.0:7", "127.0.0.1:7"), "it may be meant for others");
-        assert!(!is_still("127.0.0.1:7", "127.0.0.2:7"), "it was told another one");
+        assert!(!is_still_valid("0.0.0.0:7", ELSEWHERE), "it is gone");
+        assert!(!is_still_valid("0.0.0.0:7", "127.0.0.1:7"), "it may be meant for others");
+        assert!(!is_still_valid("127.0.0.1:7", "127.0.0.2:7"), "it was told another one");
     }
 }

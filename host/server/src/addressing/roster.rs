@@ -91,7 +91,7 @@ impl Roster {
         };
         let others = others.iter().zip(found).map(peer).collect::<io::Result<Vec<_>>>()?;
         let listen = reachable(own, listen, &others);
-        let may_move = !is_lasting(own) && is_external(listen);
+        let may_move = !is_stable_name(own) && is_external(listen);
         let own_name = may_move.then(|| own.to_owned());
         let mut roster = Self { id, listen, others, naming: Naming::Id, own_name };
         roster.check(own).map_err(Error::other)?;
@@ -101,10 +101,10 @@ impl Roster {
     /// Refuses two nodes at one address, unless a stale name could explain it: that name is
     /// resolved again later. The core checks the ids.
     fn check(&mut self, own: &str) -> Result<(), String> {
-        let mut taken = vec![(self.id, self.listen, is_lasting(own))];
+        let mut taken = vec![(self.id, self.listen, is_stable_name(own))];
         for peer in &mut self.others {
             let (id, Some(address)) = (peer.id, peer.address) else { continue };
-            let is_certain = peer.name.as_deref().is_some_and(is_lasting);
+            let is_certain = peer.name.as_deref().is_some_and(is_stable_name);
             let Some((other, _, is_other_certain)) = taken.iter().find(|(_, at, _)| *at == address)
             else {
                 taken.push((id, address, is_certain));
@@ -156,7 +156,7 @@ pub fn servers_on(ports: &[u16]) -> Vec<Server<SocketAddr>> {
 fn reachable(name: &str, listen: SocketAddr, others: &[Peer]) -> SocketAddr {
     let is_local = |peer: &Peer| peer.address.is_some_and(|address| address.ip().is_loopback());
     let is_one_machine = !others.is_empty() && others.iter().all(is_local);
-    if listen.ip() != OWN_NAME || is_lasting(name) || is_one_machine {
+    if listen.ip() != OWN_NAME || is_stable_name(name) || is_one_machine {
         return listen;
     }
     info!("{name} means {listen} on this machine only, so the node listens on all interfaces");
@@ -170,7 +170,7 @@ pub fn is_external(address: SocketAddr) -> bool {
 }
 
 /// Whether this name always resolves to the same address.
-fn is_lasting(name: &str) -> bool {
+fn is_stable_name(name: &str) -> bool {
     split(name).is_ok_and(|(host, port)| {
         let is_local = host.is_empty() || host.eq_ignore_ascii_case("localhost");
         is_local || format!("{host}:{port}").parse::<SocketAddr>().is_ok()

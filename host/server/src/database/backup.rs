@@ -118,7 +118,7 @@ fn write_contents<D: Database>(
         write(part)?;
     }
     engine.on_exported(rows::export::<D>(view, &mut write))?;
-    // Earlier releases read no further than the rows.
+    // This follows the rows, so a reader that does not know it can stop before it.
     for part in [append(Vec::new(), &Trail::default()), append(Vec::new(), used)] {
         write(&(part.len() as u64).to_le_bytes())?;
         write(&part)?;

@@ -13,7 +13,7 @@ use super::trail::Trail;
 use crate::guards::probe::append;
 use crate::service::Reply;
 
-/// Where a transaction has left the database.
+/// The state of the database after a transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark {
     /// The [`VERSION`](super::Database::VERSION) of the build that wrote it.
@@ -34,7 +34,7 @@ pub type Responses = Vec<(EntryId, Reply)>;
 #[derive(Default)]
 pub struct Bookmarks {
     pub newest: Option<Mark>,
-    /// That of the newest bookmark, or for the next.
+    /// The trail of the newest bookmark, or the one to store in the next.
     pub trail: Trail,
     /// The keys that are needed, oldest first, each with its last entry.
     used: VecDeque<(Index, u32)>,
@@ -121,7 +121,7 @@ fn decode(bytes: &[u8]) -> Result<(u32, Mark, Responses), String> {
 }
 
 const FORMAT: u8 = 1;
-/// The trail is stored as the response to this entry, which every release skips.
+/// The trail is stored as the response to this entry, whose index no command has.
 const TRAIL: EntryId = EntryId { term: Term(0), index: Index::ZERO };
 const DAMAGED: &str = "one of its bookmarks is damaged, or `bookmarks` returns other data";
 /// Overwriting these costs less than deleting and inserting them.

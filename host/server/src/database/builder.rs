@@ -99,7 +99,7 @@ impl<D: Database> Builder<D> {
             open,
             options,
         )));
-        // A checkpoint is no state, so only the interval counts of any other way to compare.
+        // A checkpoint holds no state, so only the interval of another comparison method is kept.
         if let Some((freeze, _)) = &mut server.application.checks.digest {
             *freeze = Box::new(Replica::freeze);
         }
@@ -108,7 +108,7 @@ impl<D: Database> Builder<D> {
     }
 }
 
-/// Ends an export, for which the end of the member would wait.
+/// Cancels a running export, which would otherwise delay the member's shutdown.
 struct Cancel<D: Database>(Arc<Engine<D>>);
 
 impl<D: Database> Drop for Cancel<D> {

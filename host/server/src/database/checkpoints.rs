@@ -31,10 +31,11 @@ pub struct Checkpoints {
     /// The count of sent chunks before the present series of exports, and when it last had a transfer.
     chunks_before: u32,
     sent_at: Ticks,
-    /// Whether that series has been sent more often than the members can need it, and whether that is
-    /// news. A follower that cannot read an export stops, and asks again after each restart.
-    is_spent: bool,
-    pub has_sent_in_vain: bool,
+    /// Whether that series has been sent more often than the members can need it, and whether that
+    /// has yet to be reported. A follower that cannot read an export stops, and asks again after
+    /// each restart.
+    is_send_limit_reached: bool,
+    pub has_rejected_export: bool,
     now: Ticks,
 }
 
@@ -74,14 +75,15 @@ impl Checkpoints {
         // A path that needs small or repeated chunks gets more with each attempt.
         let allowed = position.chunks_for_all.saturating_mul(2 << self.failures.min(MAX_DOUBLINGS));
         if allowed > 0 && u64::from(position.chunks_sent - self.chunks_before) > allowed {
-            (self.is_spent, self.has_sent_in_vain) = (true, true);
+            (self.is_send_limit_reached, self.has_rejected_export) = (true, true);
             self.chunks_before = position.chunks_sent;
         }
     }
 
     fn is_export_unused(&self) -> bool {
         self.is_export_stored
-            && (self.is_spent || self.now.since(self.export_used_at) >= EXPORT_LIFE)
+            && (self.is_send_limit_reached
+                || self.now.since(self.export_used_at) >= EXPORT_IDLE_TIMEOUT)
     }
 
     /// The kind of the next snapshot, if one should be taken.
@@ -104,14 +106,15 @@ impl Checkpoints {
         match stored {
             Some(covered) => {
                 // A follower whose disk is full answers, but accepts nothing.
-                match (self.is_export_unused(), self.is_sending || self.is_spent) {
+                match (self.is_export_unused(), self.is_sending || self.is_send_limit_reached) {
                     (true, true) => self.postpone_export(),
                     (true, false) => self.failures = 0,
                     (false, _) => {}
                 }
                 self.on_found(covered, self.is_exporting);
                 (self.stored_totals, self.export_used_at) = (self.saved_totals, self.now);
-                (self.is_due, self.has_export_failed, self.is_spent) = (false, false, false);
+                (self.is_due, self.has_export_failed, self.is_send_limit_reached) =
+                    (false, false, false);
             }
             None if self.is_exporting => {
                 self.has_export_failed = true;
@@ -132,8 +135,9 @@ const MAX_BYTES: u64 = 16 << 20;
 const MAX_TRANSACTIONS: u64 = 10_000;
 const MAX_ENTRIES: u64 = 100_000;
 /// A follower that stores a large export may be silent for some seconds.
-const EXPORT_LIFE: Ticks = Ticks(10_000_000);
-/// The wait after an export that was in vain. It doubles up to about five minutes.
+const EXPORT_IDLE_TIMEOUT: Ticks = Ticks(10_000_000);
+/// The wait after an export that has failed or was not accepted. It doubles up to about five
+/// minutes.
 const EXPORT_PAUSE: Ticks = Ticks(10_000_000);
 const MAX_DOUBLINGS: u32 = 5;
 /// Transfers that are further apart are not counted together.

@@ -119,7 +119,7 @@ fn attempt(session: &mut Session) -> Result<Vec<u32>, Stop> {
     Ok(hashes.iter().filter(|(_, (_, (_, hash)))| *hash != common).map(|(id, _)| id.0).collect())
 }
 
-/// A marker lifts the refusal of a shape that no command has, so every release ignores it.
+/// A marker lifts the refusal of a shape that no command has, so it has no other effect.
 fn log_marker(session: &mut Session, shape: u64) -> Result<Index, Failure> {
     let marker = Envelope::new(Content::ShapeVerdict { shape, refusal: None });
     let (entry, _): (_, Reply) = session.change(append(Vec::new(), &marker))?;

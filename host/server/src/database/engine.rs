@@ -12,7 +12,7 @@ use super::batch::{Apply, Batch};
 use super::bookmarks::{Bookmarks, Mark, Responses};
 use super::space::{Shortage, Space};
 use super::trail::Trail;
-use super::watch::{Findings, Pulse};
+use super::watch::{Findings, ProgressCounter};
 use super::{Commands, Database, rows};
 use crate::database_files::{TORN, markers};
 use crate::failure::{Failure, member_ended};
@@ -31,14 +31,14 @@ pub struct Engine<D: Database> {
     records: Mutex<Records<D>>,
     /// Present while the member runs. It keeps the directory locked.
     free_space: RwLock<Option<FreeSpace>>,
-    pub importing: Pulse,
-    pub exporting: Pulse,
+    pub importing: ProgressCounter,
+    pub exporting: ProgressCounter,
 }
 
-/// Tells the free space of a disk, if that is known.
+/// Returns the free space of a disk, if that is known.
 pub type FreeSpace = Box<dyn Fn() -> Option<u64> + Send + Sync>;
 
-/// What the transactions have left behind. The member's thread uses it between two jobs.
+/// The results of the transactions so far. The member's thread uses it between two jobs.
 pub struct Records<D: Database> {
     pub bookmarks: Bookmarks,
     /// Whether a bookmark has been read back since the start.
@@ -55,7 +55,7 @@ pub struct Records<D: Database> {
     data_bytes: u64,
     /// Present if the last transaction did not fit.
     shortage: Option<Shortage>,
-    /// What reading the rows has found, until an import or a comparison has succeeded.
+    /// The corruption found while reading rows, until an import or a comparison has succeeded.
     corruption: Option<String>,
 }
 
@@ -115,8 +115,8 @@ impl<D: Database> Engine<D> {
             is_closing: AtomicBool::new(false),
             records: Mutex::new(records),
             free_space: RwLock::new(None),
-            importing: Pulse::default(),
-            exporting: Pulse::default(),
+            importing: ProgressCounter::default(),
+            exporting: ProgressCounter::default(),
         }
     }
 
@@ -220,7 +220,7 @@ impl<D: Database> Engine<D> {
         released.map_err(|why| format!("the database releases no space: {why}"))
     }
 
-    /// Takes note if an export has found the data damaged.
+    /// Records whether an export has found the data damaged.
     pub fn on_exported<T>(&self, outcome: super::Result<T>) -> super::Result<T> {
         outcome.inspect_err(|why| {
             if why.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::InvalidData) {
@@ -257,8 +257,8 @@ impl<D: Database> Engine<D> {
         let database = guard.as_ref().ok_or(CLOSED)?;
         database.view().map_err(|why| format!("it gives no view: {why}"))?;
         let (found, _) = read_bookmarks(database, None, Index::ZERO)?;
-        let is_right = found.newest == self.records().bookmarks.newest;
-        is_right.ok_or_else(|| "its last bookmark was deleted or replaced".to_owned())
+        let is_unchanged = found.newest == self.records().bookmarks.newest;
+        is_unchanged.ok_or_else(|| "its last bookmark was deleted or replaced".to_owned())
     }
 
     /// Executes commands in one transaction. If the disk has no space for that, they stay in the run.

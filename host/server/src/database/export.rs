@@ -37,7 +37,7 @@ pub fn write_rows<D: Database>(
         .map_err(|why| Unexported { why, is_full })
 }
 
-/// Looks at the free space once for each megabyte that is written.
+/// Checks the free space once for each megabyte that is written.
 #[derive(Default)]
 pub struct Meter {
     unchecked: usize,

@@ -50,7 +50,7 @@ impl<D: Database> DatabaseHandle<D> {
         let (promise, pending) = self.handle().pending(Failure::Refused);
         let engine = Arc::clone(&self.engine);
         self.handle().begin_read(|_| ()).then(move |confirmed| match confirmed {
-            Ok(()) => promise.keep_with(move || engine.view()),
+            Ok(()) => promise.fulfill_with(move || engine.view()),
             Err(failure) => promise.keep(Err(failure)),
         });
         pending

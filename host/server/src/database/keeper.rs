@@ -52,9 +52,10 @@ pub struct Keeper<D: Database> {
     transactions: u64,
     trail: Trail,
     hashing: Option<Hashing>,
-    /// What the last comparison of contents has found, until a transaction has stored it.
+    /// The difference that the last comparison of contents found, until a transaction has stored
+    /// it.
     flaw: Option<u64>,
-    /// The same for the comparison of trails.
+    /// The result of the last comparison of trails, until a transaction has stored it.
     is_suspect: Option<bool>,
     watch: Watch,
     /// Goes to the engine at the end of the start, during which no command can wait for space.
@@ -242,10 +243,10 @@ impl<D: Database> Backend for Keeper<D> {
         let head = read_head::<D>(&mut source)?;
         self.checkpoints.on_found(self.directory.covered, head.is_export);
         match self.check(Some(head)) {
-            // A recovery insists on reading its snapshot to the end.
+            // A recovery requires that its snapshot is read to the end.
             Ok(()) if head.is_export && self.options.is_recovery => skip_rest(source),
             Ok(()) => Ok(()),
-            Err(mismatch) if head.is_export && mismatch.yields_to_import() => {
+            Err(mismatch) if head.is_export && mismatch.is_fixed_by_import() => {
                 info!("{}", self.about("is imported again from the snapshot"));
                 self.import_now(head.mark.version, source, self.directory.covered)
             }
@@ -360,7 +361,7 @@ impl<D: Database> Backend for Keeper<D> {
         self.hashing.as_ref().filter(|hashing| !hashing.has_begun).map(|hashing| hashing.index)
     }
 
-    fn chore(&mut self, is_at_pause: bool) -> Option<Task> {
+    fn maintenance_task(&mut self, is_at_pause: bool) -> Option<Task> {
         if let Some(hashing) = self.hashing.as_mut().filter(|_| is_at_pause) {
             return Some(hashing.begin(&self.engine));
         }
@@ -389,12 +390,12 @@ impl<D: Database> Backend for Keeper<D> {
         self.watch.findings.blocked.is_some()
     }
 
-    fn take_vain_export(&mut self) -> bool {
-        let is_vain = std::mem::take(&mut self.checkpoints.has_sent_in_vain);
-        if is_vain {
-            warn!("{}", self.about(SENT_IN_VAIN));
+    fn take_rejected_export(&mut self) -> bool {
+        let is_rejected = std::mem::take(&mut self.checkpoints.has_rejected_export);
+        if is_rejected {
+            warn!("{}", self.about(EXPORT_REJECTED));
         }
-        is_vain
+        is_rejected
     }
 
     fn contents(&mut self, index: Index, common: Option<u64>) -> Option<Contents> {
@@ -460,7 +461,7 @@ impl<D: Database> Backend for Keeper<D> {
                 }
                 Full
             })?;
-            // Earlier releases read no further than the rows.
+            // This follows the rows, so a reader that does not know it can stop before it.
             snapshot::write(&trail, &mut sink)
         })
     }
@@ -499,6 +500,6 @@ fn skip_rest(source: &mut dyn Source) -> Result<(), String> {
 /// After a crash, commands that took this long are executed again.
 const MAX_UNSYNCED: Ticks = Ticks(500_000);
 const SKIPPED_BYTES: usize = 1 << 20;
-const SENT_IN_VAIN: &str = "is sent again and again to a member that does not keep it. If that \
+const EXPORT_REJECTED: &str = "is sent again and again to a member that does not keep it. If that \
     member runs an older build, upgrade it: its log says why it stops";
 const NO_EXPORT: &str = "the leader's snapshot holds no rows";

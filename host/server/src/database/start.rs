@@ -15,7 +15,7 @@ pub struct Head {
     pub is_export: bool,
 }
 
-/// What the directory says of itself.
+/// The state of the data directory at the start.
 #[derive(Clone, Copy, Default)]
 pub struct Directory {
     pub owner: Option<Incarnation>,
@@ -46,7 +46,7 @@ impl Directory {
         }
     }
 
-    /// Compares the database's newest bookmark with the snapshot's head, if there are such.
+    /// Compares the database's newest bookmark with the snapshot's head, where they exist.
     pub fn check(
         &self,
         newest: Option<Mark>,
@@ -79,7 +79,7 @@ impl Directory {
 
 impl Mismatch {
     /// Whether importing the snapshot again makes the database fit.
-    pub const fn yields_to_import(self) -> bool {
+    pub const fn is_fixed_by_import(self) -> bool {
         matches!(self, Self::Lost { .. } | Self::Stale { .. } | Self::Foreign)
     }
 

@@ -1,4 +1,4 @@
-//! What the member's thread makes of a database's state: its alarms, and when to check it again.
+//! Derives a database's alarms on the member's thread, and schedules its checks.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,7 +7,7 @@ use log::{error, warn};
 
 use super::space::Space;
 
-/// What the worker has last found.
+/// The result of the worker's last check.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Findings {
     pub space: Space,
@@ -16,20 +16,21 @@ pub struct Findings {
     pub damage: Option<String>,
 }
 
-/// Shows whether another thread advances. It is odd while the program's own code runs.
+/// A counter that shows whether another thread advances. It is odd while the program's own code
+/// runs.
 #[derive(Default)]
-pub struct Pulse(AtomicU64);
+pub struct ProgressCounter(AtomicU64);
 
 #[derive(Default)]
 pub struct Watch {
     pub findings: Findings,
     now: Ticks,
     checked_at: Ticks,
-    /// The pulses of the import and of the export, each with when it has changed.
-    pulses: [(u64, Ticks); 2],
+    /// The progress counters of the import and of the export, each with when it last changed.
+    progress_counters: [(u64, Ticks); 2],
 }
 
-impl Pulse {
+impl ProgressCounter {
     /// Runs the program's code.
     pub fn during<T>(&self, run: impl FnOnce() -> T) -> T {
         self.0.fetch_add(1, Ordering::Relaxed);
@@ -45,17 +46,17 @@ impl Pulse {
 }
 
 impl Watch {
-    pub fn tell_time(&mut self, now: Ticks, pulses: [&Pulse; 2]) {
+    pub fn tell_time(&mut self, now: Ticks, progress_counters: [&ProgressCounter; 2]) {
         self.now = now;
-        for (seen, pulse) in self.pulses.iter_mut().zip(pulses) {
-            let count = pulse.0.load(Ordering::Relaxed);
+        for (seen, counter) in self.progress_counters.iter_mut().zip(progress_counters) {
+            let count = counter.0.load(Ordering::Relaxed);
             if seen.0 != count {
                 *seen = (count, now);
             }
         }
     }
 
-    /// Returns whether a check is due, and takes it for done.
+    /// Returns whether a check is due, and restarts the interval if so.
     pub fn take_check(&mut self) -> bool {
         let interval = if self.findings.space >= Space::Short { SHORT_INTERVAL } else { INTERVAL };
         let is_due = self.now.since(self.checked_at) >= interval;
@@ -91,9 +92,10 @@ impl Watch {
     }
 
     pub fn alarms(&self) -> DatabaseAlarms {
-        let [import_stalled_for, export_stalled_for] = self.pulses.map(|(count, since)| {
-            Some(self.now.since(since)).filter(|span| count % 2 == 1 && *span >= STALL)
-        });
+        let [import_stalled_for, export_stalled_for] =
+            self.progress_counters.map(|(count, since)| {
+                Some(self.now.since(since)).filter(|span| count % 2 == 1 && *span >= STALL)
+            });
         DatabaseAlarms {
             import_stalled_for,
             export_stalled_for,

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::Result;
 use crate::snapshot;
 
-/// What a backup says of itself.
+/// The metadata of a backup.
 #[derive(Serialize, Deserialize)]
 pub struct Header {
     /// The database's `NAME`.

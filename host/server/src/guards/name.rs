@@ -62,9 +62,9 @@ impl Name {
 }
 
 /// Describes a state machine by its name, for messages.
-pub struct Called<'a>(pub Option<&'a str>);
+pub struct MachineName<'a>(pub Option<&'a str>);
 
-impl fmt::Display for Called<'_> {
+impl fmt::Display for MachineName<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(name) => write!(f, "the service {name:?}"),

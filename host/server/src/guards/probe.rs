@@ -138,7 +138,8 @@ impl Digest {
         (is_comparable && (is_equal || is_final)).then_some(!is_equal)
     }
 
-    /// Whether only this state's [`Restored`] digest keeps a comparison from a result.
+    /// Whether the comparison has no result only because this state's [`Restored`] digest is
+    /// missing.
     pub fn is_in_doubt(self, other: Self) -> bool {
         let [ours, theirs] = [self, other].map(|it| Self { restored: None, ..it });
         self.restored == Some(Restored::NotTaken)

@@ -6,12 +6,12 @@
 use coracle::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// What a member tells of its cluster's origin. Dates are milliseconds since 1970.
+/// What a member reports about its cluster's origin. Dates are milliseconds since 1970.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Standing {
     pub id: NodeId,
     pub epoch: Epoch,
-    /// The clusters that this one was restored or recovered from, or in whose place.
+    /// The clusters that this one was restored or recovered from, or that it replaces.
     pub ancestors: Vec<Epoch>,
     /// Present on the member that was restored or recovered.
     pub renewal: Option<Renewal>,
@@ -55,11 +55,11 @@ impl Standing {
     pub fn gives_way_to(&self, other: &Self, is_mutual: bool) -> bool {
         // The backups under one key may come from anywhere. But a key may also be reused elsewhere, so a
         // node that has served gives way only to a cluster that takes it for one of its own.
-        let is_rival = self.is_sibling_of(other)
+        let is_competing = self.is_sibling_of(other)
             || self.is_sealed
                 && !other.ancestors.is_empty()
                 && (self.stage == Stage::Restoring || is_mutual);
-        if !self.may_yield_to(other) || other.descends_from(self) || !is_rival {
+        if !self.may_yield_to(other) || other.descends_from(self) || !is_competing {
             return false;
         }
         let age = |it: &Self| (it.renewal.map(|renewal| renewal.date), it.epoch.0);

@@ -22,7 +22,7 @@ pub struct Admission {
     refusals: Mutex<(u64, Option<Instant>)>,
 }
 
-/// What more a member's cluster can commit before clients give up.
+/// The further load that a member's cluster can commit before clients give up.
 #[derive(Clone, Copy, Debug)]
 pub struct Headroom {
     /// Whether another command would wait too long before it starts.
@@ -147,8 +147,8 @@ impl Admission {
         self.timely_bytes.store(headroom.bytes, Ordering::Relaxed);
     }
 
-    /// Whether a command behind these would be too late. One alone may be the first to fill the path,
-    /// so that the recent rate says nothing about it.
+    /// Whether a command queued after these would be too late. One alone may be the first to fill
+    /// the path, so that the recent rate says nothing about it.
     fn is_late(&self, ahead: Used) -> bool {
         ahead.count > 1 && ahead.bytes > self.timely_bytes.load(Ordering::Relaxed)
     }
@@ -185,7 +185,8 @@ impl Admitted {
         (!waits || !self.admission.is_late(ahead)).ok_or(Overload::Wait)
     }
 
-    /// Counts the memory of the request's body or response, instead of any less that it has counted.
+    /// Counts the memory of the request's body or response, replacing any smaller amount counted
+    /// before.
     ///
     /// # Errors
     /// If the node lacks that memory for requests of this class.

@@ -56,7 +56,7 @@ enum State<T> {
     /// A thread waits for the condition variable.
     Blocked,
     /// No outcome yet. Holds the callback.
-    Called(Callback<T>),
+    Callback(Callback<T>),
     Ended(Outcome<T>),
     /// The outcome was taken.
     Over,
@@ -128,7 +128,7 @@ impl<T> Pending<T> {
                 drop(state);
                 call(outcome.take());
             }
-            _ => *state = State::Called(Box::new(call)),
+            _ => *state = State::Callback(Box::new(call)),
         }
     }
 }
@@ -148,7 +148,7 @@ impl<T> Future for Pending<T> {
                 Poll::Pending
             }
             // The outcome was already delivered.
-            State::Blocked | State::Called(_) | State::Over => Poll::Pending,
+            State::Blocked | State::Callback(_) | State::Over => Poll::Pending,
         }
     }
 }
@@ -166,7 +166,7 @@ impl<T> Promise<T> {
     }
 
     /// Delivers a function that computes the outcome when that is taken.
-    pub fn keep_with(mut self, compute: impl FnOnce() -> Result<T, Failure> + Send + 'static) {
+    pub fn fulfill_with(mut self, compute: impl FnOnce() -> Result<T, Failure> + Send + 'static) {
         self.tell(Outcome::Deferred(Box::new(compute)));
     }
 
@@ -179,7 +179,7 @@ impl<T> Promise<T> {
         self.broken = None;
         let mut state = self.shared.lock();
         match std::mem::replace(&mut *state, State::Over) {
-            State::Called(call) => {
+            State::Callback(call) => {
                 drop(state);
                 call(outcome.take());
             }

@@ -89,7 +89,7 @@ impl Submission {
         Self::of(Kind::Ticket, ticket)
     }
 
-    /// Retries the command that has failed so. Any other failure stays as it is.
+    /// Retries the command of this failure. A failure that cannot be retried is returned unchanged.
     pub(crate) fn retry(failure: &Failure) -> Result<Self, Failure> {
         let Retry { ticket, long } = failure.retry().ok_or_else(|| failure.clone())?.clone();
         Ok(Self { long, order: Some(Order::Retries), ..Self::resume(ticket) })

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 
 use crate::encoding;
 use crate::failure::{
-    Failure, Reason, Why, applied, by_fate, ended, formed_anew, is_not_understood,
+    Failure, Reason, Why, applied, by_fate, ended, epoch_ended, is_not_understood,
 };
 use crate::handle::request::Ending;
 use crate::handle::submission::Submitted;
@@ -34,7 +34,7 @@ pub fn response<R: DeserializeOwned>(ending: Ending<'_>, level: Option<u8>) -> R
         }
         Ending::Outcome(_, outcome) => applied(*outcome).map(|(_, response)| response),
         Ending::TooLong(refusal) => Err(Failure::refused(refusal)),
-        Ending::OtherEpoch => Err(Failure::Refused(formed_anew(""))),
+        Ending::OtherEpoch => Err(Failure::Refused(epoch_ended(""))),
         Ending::Failed(failure, _) => Err(failure),
     }
 }

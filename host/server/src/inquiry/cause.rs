@@ -215,7 +215,7 @@ impl Timeout {
     }
 
     /// Whether every request was answered as busy.
-    pub const fn is_turned_away(&self) -> bool {
+    pub const fn is_always_busy(&self) -> bool {
         self.busy > 0 && self.busy >= self.sent
     }
 

@@ -29,19 +29,22 @@ impl Listing {
                 located.retain(|(_, it)| it.epoch == epoch && listing.names(it.member.id));
             }
             let places: Vec<_> = located.iter().map(|(at, it)| (it.member.id, *at)).collect();
-            let mut told: Statuses = located.iter().map(|(_, it)| (it.member.id, *it)).collect();
-            let is_led = told.values().any(|it| it.epoch == epoch && it.leader.is_some());
+            let mut statuses: Statuses =
+                located.iter().map(|(_, it)| (it.member.id, *it)).collect();
+            let is_led = statuses.values().any(|it| it.epoch == epoch && it.leader.is_some());
             let is_given = |id| given.iter().any(|at| places.contains(&(id, *at)));
-            told.retain(|id, it| [epoch, Epoch(0)].contains(&it.epoch) || !is_led && is_given(*id));
-            (listing.told, listing.is_asked) = (told, true);
+            statuses
+                .retain(|id, it| [epoch, Epoch(0)].contains(&it.epoch) || !is_led && is_given(*id));
+            (listing.statuses, listing.is_asked) = (statuses, true);
             let Some((_, leader, follower)) = listing.leader() else { break };
             // A leader that is not on the list, or has moved, is on that of its follower.
             let is_named = listing.names(leader);
-            let is_reached = is_named && (source == leader || listing.told.contains_key(&leader));
+            let is_reached =
+                is_named && (source == leader || listing.statuses.contains_key(&leader));
             let knows = if is_reached { leader } else { follower };
             if source != knows {
                 let Some((_, at)) = places.iter().find(|(id, _)| *id == knows) else { break };
-                let expected = listing.told[&follower].epoch;
+                let expected = listing.statuses[&follower].epoch;
                 let listed = inquiries.list_at(*at, limit).await;
                 // A witness passes the request on to the leader.
                 let listed = listed.filter(|it| [knows, leader].contains(&it.source));

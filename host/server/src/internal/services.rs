@@ -30,7 +30,7 @@ forward! {
 }
 
 forward! {
-    /// The same for an export.
+    /// Lets a simulation create an [`Export`].
     pub trait ExportInternals['a];
     impl['a] ExportInternals<'a> for Export<'a> {
         fn new(write: &'a mut dyn FnMut(&[u8]) -> database::Result<()>) -> Self;
@@ -38,7 +38,7 @@ forward! {
 }
 
 forward! {
-    /// The same for an import.
+    /// Lets a simulation create and read an [`Import`].
     pub trait ImportInternals['a];
     impl['a] ImportInternals<'a> for Import<'a> {
         fn new(version: u32, lists: Lists, read: &'a mut dyn FnMut() -> database::Result<Option<Vec<u8>>>) -> Self;

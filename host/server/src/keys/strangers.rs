@@ -10,7 +10,7 @@ use log::warn;
 #[derive(Default)]
 pub struct Strangers {
     logged: Vec<Stranger>,
-    /// The last that has sent as a member with another key, and when.
+    /// The last address that has sent as a member with another key, and when.
     member: Option<(SocketAddr, Ticks)>,
 }
 

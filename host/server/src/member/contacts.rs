@@ -46,7 +46,7 @@ pub struct Contacts {
     /// Whether datagrams are sealed.
     has_keys: bool,
     /// When to check for silent members next.
-    look_at: Ticks,
+    check_at: Ticks,
     /// The contents of a witness's file of addresses, once it was read.
     stored: Option<Peers>,
 }
@@ -57,7 +57,7 @@ struct Contact {
     /// The name configured at the start.
     name: Option<String>,
     /// The address from its name, or from another node.
-    told: Option<SocketAddr>,
+    resolved_address: Option<SocketAddr>,
     /// The address in the log.
     stated: Option<SocketAddr>,
     /// The last address at which a witness has found it, even before a restart.
@@ -82,8 +82,8 @@ struct Contact {
 }
 
 impl Contact {
-    fn new(id: NodeId, told: Option<SocketAddr>) -> Self {
-        Self { id, told, address: told, ..Self::default() }
+    fn new(id: NodeId, resolved_address: Option<SocketAddr>) -> Self {
+        Self { id, resolved_address, address: resolved_address, ..Self::default() }
     }
 
     /// Whether the member itself was last heard at this address.
@@ -105,7 +105,9 @@ impl Contact {
         let likeliest = self.source.or(stated);
         let taken = self.foreign.filter(|foreign| likeliest.is_some_and(|it| it != *foreign));
         let mut all = Vec::new();
-        for address in [self.told, stated.or(self.learned), self.source].into_iter().flatten() {
+        for address in
+            [self.resolved_address, stated.or(self.learned), self.source].into_iter().flatten()
+        {
             if !all.contains(&address) && Some(address) != taken {
                 all.push(address);
             }
@@ -134,7 +136,7 @@ impl Contacts {
             joined: settings.joined(),
             silence: SILENCE.max(settings.timing.heartbeat.times(3)),
             has_keys: settings.keys.is_some(),
-            look_at: Ticks(0),
+            check_at: Ticks(0),
             stored: None,
         }
     }
@@ -164,14 +166,19 @@ impl Contacts {
     pub fn places<M: StateMachine>(&self, node: &HostNode<M>) -> Vec<(NodeId, SocketAddr)> {
         let (raft, others) = (node.raft(), self.all.iter().filter(|it| it.id != self.id));
         if raft.is_witness() {
-            return others.filter_map(|it| Some((it.id, it.learned.or(it.told)?))).collect();
+            return others
+                .filter_map(|it| Some((it.id, it.learned.or(it.resolved_address)?)))
+                .collect();
         }
         let is_name = |name: &String| name.parse::<SocketAddr>().is_err();
         let locate = |member: &Member| {
             let known = others.clone().find(|it| it.id == member.member.id);
-            let told = known.and_then(|it| it.told);
+            let resolved_address = known.and_then(|it| it.resolved_address);
             let is_named = known.is_some_and(|it| it.name.as_ref().is_some_and(is_name));
-            let at = told.filter(|_| is_named).or(place(&member.address)).or(told)?;
+            let at = resolved_address
+                .filter(|_| is_named)
+                .or(place(&member.address))
+                .or(resolved_address)?;
             Some((member.member.id, at))
         };
         let members = raft.configuration().members.iter();
@@ -205,8 +212,8 @@ impl Contacts {
     }
 
     /// The address that a member's name, or another node, gives for it.
-    pub fn told(&self, id: NodeId) -> Option<SocketAddr> {
-        self.all.iter().find(|contact| contact.id == id)?.told
+    pub fn resolved_address(&self, id: NodeId) -> Option<SocketAddr> {
+        self.all.iter().find(|contact| contact.id == id)?.resolved_address
     }
 
     /// The known addresses of the others.
@@ -332,7 +339,7 @@ impl Contacts {
 
     /// Tries the other addresses of silent members: those in the log, and those of their names.
     pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, now: Ticks) {
-        if now >= self.look_at {
+        if now >= self.check_at {
             self.search(node, now);
         }
         for found in self.names.poll() {
@@ -345,7 +352,7 @@ impl Contacts {
 
     fn search<M: StateMachine>(&mut self, node: &HostNode<M>, now: Ticks) {
         let raft = node.raft();
-        let is_first = std::mem::replace(&mut self.look_at, now.plus(self.silence)) == Ticks(0);
+        let is_first = std::mem::replace(&mut self.check_at, now.plus(self.silence)) == Ticks(0);
         for contact in &mut self.all {
             let stated = stated(raft.configuration(), contact.id);
             let before = std::mem::replace(&mut contact.stated, stated);
@@ -366,7 +373,7 @@ impl Contacts {
             // An IP address is never looked up.
             if let Some(name) = contact.name.as_ref().filter(|it| it.parse::<SocketAddr>().is_err())
             {
-                self.names.ask(contact.id, name, contact.told);
+                self.names.ask(contact.id, name, contact.resolved_address);
             }
             if contact.confirmed.take().is_some_and(|it| Some(it) == contact.address) {
                 continue;
@@ -396,12 +403,12 @@ impl Contacts {
     /// Finds out which address works where the log contradicts the one in use. Otherwise a stale
     /// option would cost this follower the next election.
     fn start_probe(&mut self, epoch: Epoch, now: Ticks) {
-        let doubtful = self.all.iter().filter(|it| {
+        let unconfirmed = self.all.iter().filter(|it| {
             it.is_silent(now, self.silence) && ![it.stated, it.confirmed].contains(&it.address)
         });
         // The last answer for a member counts.
         let both = |it: &Contact| Some([(it.id, it.stated?), (it.id, it.address?)]);
-        let candidates: Vec<_> = doubtful.filter_map(both).flatten().collect();
+        let candidates: Vec<_> = unconfirmed.filter_map(both).flatten().collect();
         if !candidates.is_empty() && !self.probe.is_running() {
             self.probe = self.names.probe(candidates, epoch);
         }
@@ -422,7 +429,7 @@ impl Contacts {
         match found {
             Ok(address) => {
                 contact.is_lost = false;
-                let is_new = contact.told.replace(address) != Some(address);
+                let is_new = contact.resolved_address.replace(address) != Some(address);
                 // The source of its datagrams takes precedence over what others report.
                 if is_new && contact.is_silent(now, silence) {
                     info!("Node {id} is now expected at {address}");
@@ -439,7 +446,7 @@ impl Contacts {
 
     /// When the next update is due.
     pub const fn deadline(&self) -> Ticks {
-        self.look_at
+        self.check_at
     }
 }
 

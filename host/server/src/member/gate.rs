@@ -36,8 +36,8 @@ pub trait Gate<M: ThreadMachine> {
     /// The other members that have announced another build.
     fn other_builds(&self, node: &HostNode<M>) -> Vec<NodeId>;
 
-    /// Has further digests include the state after a restart.
-    fn doubt_digests(&self, node: &HostNode<M>);
+    /// Makes further digests include the state after a restart.
+    fn include_restored_digests(&self, node: &HostNode<M>);
 }
 
 pub enum Action<M: ThreadMachine> {

@@ -92,7 +92,7 @@ impl<M: ThreadMachine> Member<M> {
         if let Some(gate) =
             gate.filter(|_| guards.comparison.as_ref().is_some_and(|it| it.is_in_doubt()))
         {
-            gate.doubt_digests(node);
+            gate.include_restored_digests(node);
         }
         match guards.gate.as_mut().and_then(|gate| gate.update(node, contacts, now)) {
             Some(Action::Submit(request)) => self.on_request(now, request),
@@ -211,7 +211,7 @@ impl<M: ThreadMachine> Member<M> {
         }
     }
 
-    /// Works towards a log that starts after this index.
+    /// Compacts the log up to this index, or starts the snapshot that allows that.
     fn compact(&mut self, member: NodeId, index: Index) -> Compacted {
         let (raft, storage) = (self.node.raft(), self.node.storage());
         let held = |why: &str| Compacted::Held(why.to_owned());
@@ -226,11 +226,11 @@ impl<M: ThreadMachine> Member<M> {
         if raft.applied() < index {
             return held("it has not caught up");
         }
-        let has_trouble = storage.full_for() > Ticks(0) || storage.unwritten_for() > HUNG;
+        let is_disk_stuck = storage.full_for() > Ticks(0) || storage.unwritten_for() > HUNG;
         let is_saving = self.node.compact_now();
         match self.settings.bad_snapshot.get() {
             Some(_) => held("its snapshot could not be restored, and its log says why"),
-            None if is_saving && !has_trouble => Compacted::Saving,
+            None if is_saving && !is_disk_stuck => Compacted::Saving,
             None => held("its storage is full or busy"),
         }
     }

@@ -69,7 +69,7 @@ impl<M: ThreadMachine> Inbox<M> {
 
 impl<M: ThreadMachine> Drop for Inbox<M> {
     fn drop(&mut self) {
-        self.ending.tell(Ok(End::Killed));
+        self.ending.publish(Ok(End::Killed));
         self.receiver.try_iter().for_each(Request::refuse);
     }
 }

@@ -9,7 +9,7 @@ use crate::environment::Outbox;
 use crate::platform::ThreadMachine;
 
 impl<M: ThreadMachine> Member<M> {
-    /// Serves all who have waited for the state, and then lends it out again.
+    /// Serves the requests that have waited for the state, and then lends it to the worker again.
     #[inline(never)]
     pub(super) fn run_worker(&mut self, out: &mut dyn Outbox) -> io::Result<()> {
         self.node.note_machine_lag();

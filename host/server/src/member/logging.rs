@@ -57,18 +57,18 @@ pub struct Logger {
     alarms: Alarms,
     /// Since when the disk is full, and whether that was logged.
     full_since: Option<Ticks>,
-    full_told: bool,
+    is_full_logged: bool,
     /// How long a write had been pending at the last update; zero while the disk is fast.
-    unwritten_told: Ticks,
+    unwritten_logged: Ticks,
     /// How often the leader's snapshot did not fit, and the number of installs when that was
     /// logged.
     refused: u32,
-    refusal_told: Option<u32>,
+    refusal_logged: Option<u32>,
     unsaved: Unsaved,
     counters: Counters,
     /// When the leader last sent heartbeats, and when that was last logged.
-    beat_at: Option<Ticks>,
-    beat_told: Option<Ticks>,
+    heartbeat_at: Option<Ticks>,
+    heartbeat_logged_at: Option<Ticks>,
     /// The last entries logged as committed and as applied.
     commit: Index,
     applied: Index,
@@ -103,14 +103,14 @@ impl Logger {
             copies: Copies::default(),
             alarms: Alarms::default(),
             full_since: None,
-            full_told: false,
-            unwritten_told: Ticks(0),
+            is_full_logged: false,
+            unwritten_logged: Ticks(0),
             refused: counters.snapshots_too_large,
-            refusal_told: None,
+            refusal_logged: None,
             unsaved: Unsaved::new(&counters, settings.bad_snapshot.clone()),
             counters,
-            beat_at: None,
-            beat_told: None,
+            heartbeat_at: None,
+            heartbeat_logged_at: None,
             commit: Index::ZERO,
             applied: Index::ZERO,
             tail: Tail::of(node),
@@ -130,7 +130,7 @@ impl Logger {
         now: Ticks,
     ) {
         if log_enabled!(Level::Debug) {
-            self.messages.tell(node, (Way::In, from), datagram, now);
+            self.messages.log(node, (Way::In, from), datagram, now);
         }
     }
 
@@ -146,7 +146,7 @@ impl Logger {
     ) {
         if log_enabled!(Level::Debug) {
             self.update(node, roster, contacts, now);
-            self.messages.tell(node, (Way::Out, to), datagram, now);
+            self.messages.log(node, (Way::Out, to), datagram, now);
         }
     }
 
@@ -165,13 +165,13 @@ impl Logger {
                 self.asking = Repeated::default();
             }
             let is_forming = self.first_election.update(node, now);
-            self.tell_elections(id, raft.counters(), is_forming, now);
+            self.log_elections(id, raft.counters(), is_forming, now);
             self.has_timed_out &= raft.role() == RoleName::PreCandidate;
-            self.tell_beat(id, node, now);
+            self.log_heartbeat(id, node, now);
         }
-        self.tell_room(id, node.storage().is_log_full(), now);
-        self.tell_wait(id, node.storage().unwritten_for());
-        self.tell_refusal(id, raft.counters());
+        self.log_full_disk(id, node.storage().is_log_full(), now);
+        self.log_slow_write(id, node.storage().unwritten_for());
+        self.log_refused_snapshot(id, raft.counters());
         self.unsaved.update(id, raft.counters(), node.storage());
         let (role, leader) = (raft.role(), raft.leader());
         if self.role != Some(role) {
@@ -196,7 +196,7 @@ impl Logger {
         let is_committing = condition == Condition::CatchingUp
             && (role == RoleName::Leader || self.condition == Some(Condition::Ready));
         if self.condition != Some(condition) && !is_committing {
-            tell_condition(node, roster, condition);
+            log_condition(node, roster, condition);
             self.condition = Some(condition);
         }
         if self.leader != leader
@@ -208,7 +208,7 @@ impl Logger {
         // A witness learns of entries, but stores none.
         if log_enabled!(Level::Info) && !raft.is_witness() {
             self.tail.update(node, self.describe);
-            self.tell_entries(id, node);
+            self.log_entries(id, node);
         }
         if log_enabled!(Level::Debug) {
             self.messages.update(id, now);
@@ -219,23 +219,23 @@ impl Logger {
 
     /// When the next update is due.
     pub fn deadline(&self) -> Option<Ticks> {
-        let full = self.full_since.filter(|_| !self.full_told);
+        let full = self.full_since.filter(|_| !self.is_full_logged);
         self.outside.deadline().into_iter().chain(full.map(|since| since.plus(FULL_FOR))).min()
     }
 
     /// Logs a disk that stays full.
-    fn tell_room(&mut self, id: NodeId, is_full: bool, now: Ticks) {
+    fn log_full_disk(&mut self, id: NodeId, is_full: bool, now: Ticks) {
         if !is_full {
             let since = self.full_since.take();
-            if std::mem::take(&mut self.full_told) {
+            if std::mem::take(&mut self.is_full_logged) {
                 let span = seconds(since.map_or(Ticks(0), |since| now.since(since)));
                 warn!("Node {id} accepts all commands again: its disk has room, after {span}");
             }
             return;
         }
         let since = *self.full_since.get_or_insert(now);
-        if !self.full_told && now.since(since) >= FULL_FOR {
-            self.full_told = true;
+        if !self.is_full_logged && now.since(since) >= FULL_FOR {
+            self.is_full_logged = true;
             warn!(
                 "Node {id} accepts no commands, or only small ones: its disk is full. It keeps checking for \
                  free space{HANDS_OVER}"
@@ -244,28 +244,28 @@ impl Logger {
     }
 
     /// Logs a slow write. The cluster works around it, but an operator must check the disk.
-    fn tell_wait(&mut self, id: NodeId, span: Ticks) {
-        let told = self.unwritten_told;
-        if span >= SLOW_FOR && told < span {
-            if told == Ticks(0) {
+    fn log_slow_write(&mut self, id: NodeId, span: Ticks) {
+        let logged = self.unwritten_logged;
+        if span >= SLOW_FOR && logged < span {
+            if logged == Ticks(0) {
                 warn!(
                     "Node {id} waits for its disk: a write takes longer than {}. It confirms nothing until \
                      that is done{HANDS_OVER}",
                     seconds(SLOW_FOR)
                 );
             }
-            self.unwritten_told = span;
-        } else if span < told {
-            self.unwritten_told = Ticks(0);
-            warn!("Node {id} continues: its disk finished a write after {}", seconds(told));
+            self.unwritten_logged = span;
+        } else if span < logged {
+            self.unwritten_logged = Ticks(0);
+            warn!("Node {id} continues: its disk finished a write after {}", seconds(logged));
         }
     }
 
     /// Logged once until a snapshot is installed, since the leader repeats its question.
-    fn tell_refusal(&mut self, id: NodeId, counters: &Counters) {
+    fn log_refused_snapshot(&mut self, id: NodeId, counters: &Counters) {
         let installed = Some(counters.snapshots_installed);
-        if counters.snapshots_too_large != self.refused && self.refusal_told != installed {
-            self.refusal_told = installed;
+        if counters.snapshots_too_large != self.refused && self.refusal_logged != installed {
+            self.refusal_logged = installed;
             warn!(
                 "Node {id} cannot catch up: it has no room for the leader's snapshot; the leader tries again"
             );
@@ -273,7 +273,7 @@ impl Logger {
         self.refused = counters.snapshots_too_large;
     }
 
-    fn tell_elections(&mut self, id: NodeId, counters: &Counters, is_forming: bool, now: Ticks) {
+    fn log_elections(&mut self, id: NodeId, counters: &Counters, is_forming: bool, now: Ticks) {
         let before = self.counters;
         if counters.pre_elections != before.pre_elections && log_enabled!(Level::Debug) {
             let asks = format!("Node {id} election timeout, asking whether it would be elected");
@@ -292,26 +292,28 @@ impl Logger {
         }
         if counters.leaderships != before.leaderships {
             info!("Node {id} won election, becoming leader");
-            self.beat_at = None;
+            self.heartbeat_at = None;
         }
     }
 
     /// Logs heartbeats at most once a second, so that they do not flood the log.
-    fn tell_beat<M: StateMachine>(&mut self, id: NodeId, node: &HostNode<M>, now: Ticks) {
+    fn log_heartbeat<M: StateMachine>(&mut self, id: NodeId, node: &HostNode<M>, now: Ticks) {
         let counters = node.raft().counters();
         if counters.heartbeats != self.counters.heartbeats {
-            let is_due = self.beat_told.is_none_or(|told| now.since(told) >= BEAT_INTERVAL);
-            if let Some(beat) = self.beat_at.filter(|_| is_due) {
+            let is_due = self
+                .heartbeat_logged_at
+                .is_none_or(|logged| now.since(logged) >= HEARTBEAT_LOG_INTERVAL);
+            if let Some(beat) = self.heartbeat_at.filter(|_| is_due) {
                 let seconds = std::time::Duration::from_micros(now.since(beat).0).as_secs_f64();
                 info!("Node {id} leader state - Time since last heartbeat: {seconds:.2}s");
-                self.beat_told = Some(now);
+                self.heartbeat_logged_at = Some(now);
             }
-            self.beat_at = Some(now);
+            self.heartbeat_at = Some(now);
         }
         self.counters = *counters;
     }
 
-    fn tell_entries<M: StateMachine>(&mut self, id: NodeId, node: &HostNode<M>) {
+    fn log_entries<M: StateMachine>(&mut self, id: NodeId, node: &HostNode<M>) {
         let raft = node.raft();
         let (commit, applied) = (raft.commit(), raft.applied());
         let leads = raft.role() == RoleName::Leader;
@@ -323,7 +325,7 @@ impl Logger {
             self.commit = self.commit.max(base);
             self.applied = base;
         }
-        let tell = |step: &str, index: Index| {
+        let log_step = |step: &str, index: Index| {
             let entry = raft.entry(index);
             // A long command has hundreds of parts.
             let is_part = entry
@@ -337,18 +339,18 @@ impl Logger {
             if self.commit < commit && is_next {
                 self.commit = self.commit.next();
                 if leads {
-                    tell("committing entry", self.commit);
+                    log_step("committing entry", self.commit);
                 }
             } else {
                 self.applied = self.applied.next();
-                tell("applying log entry", self.applied);
+                log_step("applying log entry", self.applied);
             }
         }
     }
 }
 
 /// Logs the conditions that an operator waits for or must act on.
-fn tell_condition<M: StateMachine>(node: &HostNode<M>, roster: &Roster, condition: Condition) {
+fn log_condition<M: StateMachine>(node: &HostNode<M>, roster: &Roster, condition: Condition) {
     let id = node.raft().member().id;
     if node.raft().contradicted_by().is_some() {
         // The alarm says more.
@@ -356,13 +358,13 @@ fn tell_condition<M: StateMachine>(node: &HostNode<M>, roster: &Roster, conditio
     }
     let is_lost = matches!(condition, Condition::Hopeless | Condition::Halted);
     if let Some(names) = forgetful::names(node, roster).filter(|_| is_lost) {
-        let way_out = match node.raft().is_witness() {
+        let remedy = match node.raft().is_witness() {
             true => ". To start an empty cluster instead, move this witness's data directory away",
             false => "",
         };
         return error!(
             "Node {id} cannot find a majority, and keeps its data: other nodes came back without the storage \
-             that they had. Start these with their data directories again, and the cluster resumes: {names}{way_out}"
+             that they had. Start these with their data directories again, and the cluster resumes: {names}{remedy}"
         );
     }
     match condition {
@@ -381,7 +383,7 @@ fn tell_condition<M: StateMachine>(node: &HostNode<M>, roster: &Roster, conditio
             "Node {id} cannot find a majority: too many other nodes have restarted without their data"
         ),
         Condition::Halted => {
-            let way_out = if node.storage().is_durable() {
+            let remedy = if node.storage().is_durable() {
                 "Stop it, then run `coracle recover` on its data directory to start a new cluster with \
                  this data (a program with its own state machine calls `coracle_server::recover`), or \
                  move the directory away to start an empty one"
@@ -395,7 +397,7 @@ fn tell_condition<M: StateMachine>(node: &HostNode<M>, roster: &Roster, conditio
             };
             error!(
                 "Node {id} has halted and keeps its data, up to index {}: too many other nodes have \
-                 restarted without theirs, so this cluster can never elect a leader again. {way_out}",
+                 restarted without theirs, so this cluster can never elect a leader again. {remedy}",
                 node.raft().last().index
             );
         }
@@ -412,4 +414,4 @@ pub fn seconds(span: Ticks) -> String {
 const SLOW_FOR: Ticks = Ticks(1_000_000);
 /// A disk that is full for this long is logged.
 const FULL_FOR: Ticks = Ticks(1_000_000);
-const BEAT_INTERVAL: Ticks = Ticks(1_000_000);
+const HEARTBEAT_LOG_INTERVAL: Ticks = Ticks(1_000_000);

@@ -51,7 +51,7 @@ use promise::Promise;
 use promotion::Promotion;
 use rebinding::Rebinding;
 use removal::{Finding, Removal};
-use small_members::Fitting;
+use small_members::SmallMemberLimits;
 use stalled_worker::StalledWorker;
 use succession::Succession;
 use versions::Versions;
@@ -68,7 +68,7 @@ pub struct Maintenance {
     pub succession: Succession,
     beacons: Beacons,
     commit_index: CommitIndex,
-    fitting: Fitting,
+    small_members: SmallMemberLimits,
     full_disk: FullDisk,
     greetings: Greetings,
     promotion: Promotion,
@@ -98,7 +98,7 @@ impl Maintenance {
             succession: Succession::new(settings, roster, inquiries.clone()),
             beacons: Beacons::new(settings),
             commit_index: CommitIndex::new(settings.timing.heartbeat),
-            fitting: Fitting::new(settings.tables, inquiries.clone()),
+            small_members: SmallMemberLimits::new(settings.tables, inquiries.clone()),
             full_disk: FullDisk::new(settings.timing, inquiries.clone()),
             promotion: Promotion::new(inquiries.clone()),
             stalled_worker: StalledWorker::new(inquiries.clone()),
@@ -146,7 +146,7 @@ impl<M: ThreadMachine> Member<M> {
         maintenance.full_disk.update(node, contacts, now);
         maintenance.promotion.update(node, contacts, now);
         maintenance.stalled_worker.update(node, contacts, now);
-        maintenance.fitting.update(node, contacts, now);
+        maintenance.small_members.update(node, contacts, now);
         long_log::update(node, self.settings.log_bytes);
         maintenance.versions.update(node, contacts, now);
         maintenance.witnesses.update(node, contacts, now);
@@ -244,11 +244,11 @@ impl<M: ThreadMachine> Member<M> {
         }
         let mut greeted = maintenance.moving.on_listing(node, listing, contacts, network);
         for (id, address) in &mut greeted {
-            if listing.told.contains_key(id) {
+            if listing.statuses.contains_key(id) {
                 contacts.confirm(*id, *address, now);
-            } else if let Some(told) = contacts.told(*id) {
+            } else if let Some(resolved) = contacts.resolved_address(*id) {
                 // Without a leader, the list cannot follow a member that has moved too.
-                *address = told;
+                *address = resolved;
             }
         }
         maintenance.greetings.start(greeted, now);
@@ -321,5 +321,5 @@ impl<M: ThreadMachine> Member<M> {
     }
 }
 
-/// Less than people notice, and more than a command takes.
+/// Too short for people to notice, and longer than a command takes.
 pub const INTERVAL: Ticks = Ticks(10_000);

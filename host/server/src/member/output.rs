@@ -46,9 +46,9 @@ impl<M: ThreadMachine> Member<M> {
             let has_transferred = self.poll_transfers(out);
             self.reads.start(&mut self.node, self.now);
             self.poll_node(out)?;
-            let has_asked = self.ask_for_waiting(out);
+            let has_released = self.deliver_released(out);
             // The node's replies and commits may have unblocked the others.
-            if self.has_more_answers || pass > 0 && !has_sent && !has_transferred && !has_asked {
+            if self.has_more_answers || pass > 0 && !has_sent && !has_transferred && !has_released {
                 break;
             }
         }

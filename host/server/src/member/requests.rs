@@ -280,7 +280,7 @@ impl<M: ThreadMachine> Member<M> {
         let send =
             &mut |at, reply: &[u8]| self.port.send(Addressee { id: None, at }, reply, now, out);
         let mut requests = requests.peekable();
-        // The commands pay for the receipt.
+        // The size of the commands covers the receipt, so there is no amplification.
         if requests.peek().is_some() && self.streams.on_bundle(sender.at, echo, now, send) {
             for (request, Item { after, fragment, .. }) in requests {
                 self.streams.expect(request.route.client);

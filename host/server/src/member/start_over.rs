@@ -105,7 +105,7 @@ impl<M: ThreadMachine> Member<M> {
         self.node.storage_mut().tell_time(self.now);
         self.prepare_node()?;
         self.reads.retry_all();
-        self.waiting.end_all();
+        self.waiting.release_all();
         self.restart_logger();
         Ok(())
     }

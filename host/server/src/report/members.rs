@@ -7,7 +7,7 @@ use coracle::{Epoch, Member, NodeId, Part, Status, Term};
 use serde::{Serialize, Serializer};
 
 use super::MemberList;
-use super::text::Beside;
+use super::text::NameSuffix;
 use crate::addressing::place;
 
 /// The statuses of the members that answered.
@@ -26,7 +26,7 @@ pub struct Listing {
     /// The machines' names, for a caller that knows them.
     pub names: BTreeMap<NodeId, String>,
     /// The members' statuses.
-    pub(crate) told: Statuses,
+    pub(crate) statuses: Statuses,
     /// Whether they were asked.
     pub(crate) is_asked: bool,
 }
@@ -39,7 +39,7 @@ impl Listing {
             list,
             is_current: false,
             names: BTreeMap::new(),
-            told: Statuses::new(),
+            statuses: Statuses::new(),
             is_asked: false,
         }
     }
@@ -50,7 +50,7 @@ impl Listing {
         let Some((term, leader, _)) = self.leader() else { return false };
         let voters = || self.list.members.iter().filter(|member| member.part == Part::Voter);
         let follows = |voter: &&Member| {
-            self.told.get(&voter.member.id).is_some_and(|status| {
+            self.statuses.get(&voter.member.id).is_some_and(|status| {
                 (status.member, status.epoch) == (voter.member, epoch)
                     && (status.term, status.leader) == (term, Some(leader))
             })
@@ -94,7 +94,7 @@ struct MemberForm {
 impl Listing {
     /// The latest term with a known leader, that leader, and a member that follows it.
     pub(crate) fn leader(&self) -> Option<(Term, NodeId, NodeId)> {
-        self.told.values().filter_map(|it| Some((it.term, it.leader?, it.member.id))).max()
+        self.statuses.values().filter_map(|it| Some((it.term, it.leader?, it.member.id))).max()
     }
 
     pub(crate) fn names(&self, id: NodeId) -> bool {
@@ -108,7 +108,7 @@ impl Listing {
     }
 
     fn form_of(&self, member: &Member) -> MemberForm {
-        let told = self.told.get(&member.member.id);
+        let reported = self.statuses.get(&member.member.id);
         MemberForm {
             id: member.member.id.0,
             name: self.names.get(&member.member.id).cloned(),
@@ -120,10 +120,10 @@ impl Listing {
             log_entries: member.sizes.log.slots(),
             address: place(&member.address).map(|address| address.to_string()),
             witness: member.is_witness(),
-            stored: told.map(|status| status.is_durable),
-            key: told.map(|status| status.key),
+            stored: reported.map(|status| status.is_durable),
+            key: reported.map(|status| status.key),
             answers: (self.is_asked && place(&member.address).is_some()).then(|| {
-                self.told.get(&member.member.id).is_some_and(|it| it.member == member.member)
+                self.statuses.get(&member.member.id).is_some_and(|it| it.member == member.member)
             }),
         }
     }
@@ -144,14 +144,14 @@ impl fmt::Display for Listing {
         let state = if committed { "committed" } else { "not committed yet" };
         write!(f, "version {version}, {state}")?;
         // Storing nothing is only remarkable if other members store their state.
-        let mut told = self.told.values();
-        let is_durable = told.clone().any(|status| status.is_durable);
-        let is_sealed = told.any(|status| status.key != 0);
+        let mut statuses = self.statuses.values();
+        let is_durable = statuses.clone().any(|status| status.is_durable);
+        let is_sealed = statuses.any(|status| status.key != 0);
         for MemberForm { id, incarnation, part, address, witness, stored, key, answers, .. } in
             members
         {
             let address = address.map_or_else(String::new, |address| format!(" {address}"));
-            let name = Beside(self.names.get(&NodeId(id)));
+            let name = NameSuffix(self.names.get(&NodeId(id)));
             let absent = if incarnation.is_none() { ", absent from the first start" } else { "" };
             let forgets = if is_durable && stored == Some(false) { ", stores nothing" } else { "" };
             let sealed = match key.filter(|_| is_sealed) {

@@ -9,9 +9,9 @@ use super::{Fill, Form, Health, Log, Part, Peer, Progress, Upgrade};
 use crate::text::duration;
 
 /// A machine's name in parentheses after a space, or nothing.
-pub(super) struct Beside<'a>(pub Option<&'a String>);
+pub(super) struct NameSuffix<'a>(pub Option<&'a String>);
 
-impl fmt::Display for Beside<'_> {
+impl fmt::Display for NameSuffix<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.map_or(Ok(()), |name| write!(f, " ({name})"))
     }
@@ -21,7 +21,7 @@ impl fmt::Display for Form {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { id, incarnation, role, condition, term, .. } = self;
         let epoch = self.epoch.as_deref().unwrap_or("none yet");
-        let name = Beside(self.name.as_ref());
+        let name = NameSuffix(self.name.as_ref());
         writeln!(f, "node          {id}{name}, incarnation {incarnation}")?;
         writeln!(f, "epoch         {epoch}")?;
         let is_witness = self.copies.is_witness();
@@ -38,7 +38,7 @@ impl fmt::Display for Form {
                 writeln!(
                     f,
                     "leader        node {leader}{}",
-                    Beside(self.names.get(&NodeId(leader)))
+                    NameSuffix(self.names.get(&NodeId(leader)))
                 )?;
             }
             None => {
@@ -175,14 +175,14 @@ impl fmt::Display for Peer {
                 |span| duration::format(Duration::from_micros(span)),
             );
             let silent = duration::format(Duration::from_millis(silent_for / 1000));
-            // A string takes whatever is written to it.
+            // Writing to a string cannot fail.
             let _written = write!(
                 line,
                 "  {matched:>10}  {next:>10}  {in_flight_bytes:>9}  {round_trip:>10}  {silent:>10}"
             );
         }
         let witness = if self.witness { "  a witness" } else { "" };
-        writeln!(f, "{}{witness}{}", line.trim_end(), Beside(self.name.as_ref()))
+        writeln!(f, "{}{witness}{}", line.trim_end(), NameSuffix(self.name.as_ref()))
     }
 }
 

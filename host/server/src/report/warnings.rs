@@ -60,12 +60,12 @@ pub fn of(status: &Status) -> Vec<Warning> {
     let late = status.upgrade.and_then(old_member);
     let copies = Copies::of(status).warning();
     // A discarded snapshot counts as one that found no space, and an export that hangs as a write.
-    let is_mistaken = |warning: &Warning| match warning.diagnosis() {
+    let is_misattributed = |warning: &Warning| match warning.diagnosis() {
         Diagnosis::DiskFull => status.has_bad_snapshot,
         _ => status.database.export_stalled_for.is_some(),
     };
     let warnings = disk(status)
-        .filter(|warning| !is_mistaken(warning))
+        .filter(|warning| !is_misattributed(warning))
         .or_else(|| space(status.database))
         .into_iter()
         .chain(leaderless.and_then(|span| no_leader(span, status.outsiders.other_key)));

@@ -63,7 +63,7 @@ impl Admission {
             None if !ledger.is_known(shape) => Subject::Shape(shape),
             None => Subject::Command(id),
         };
-        self.verdict.get_or_insert(match ledger.in_the_way_of(subject) {
+        self.verdict.get_or_insert(match ledger.refusal_to_evict(subject) {
             Some(subject) => Verdict { subject, refusal: None },
             None => Verdict { subject, refusal },
         });

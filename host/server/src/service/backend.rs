@@ -58,11 +58,12 @@ pub trait Backend: Send {
     /// Learns of a [`COMPARE`] marker, before any later command.
     fn on_marker(&mut self, index: Index);
 
-    /// The entry after which no command may run until a [chore](Self::chore) has.
+    /// The entry after which no command may run until a [maintenance task](Self::maintenance_task)
+    /// has.
     fn pauses_at(&self) -> Option<Index>;
 
     /// A task without commands, if one is due. It learns whether the commands have reached its pause.
-    fn chore(&mut self, is_at_pause: bool) -> Option<Task>;
+    fn maintenance_task(&mut self, is_at_pause: bool) -> Option<Task>;
 
     /// The hash of its contents at this marker, if it takes one. `common` is what they should be.
     fn contents(&mut self, index: Index, common: Option<u64>) -> Option<Contents>;
@@ -74,11 +75,11 @@ pub trait Backend: Send {
     /// Whether it would propose this command as leader.
     fn has_space_for(&self, command: &[u8]) -> bool;
 
-    /// Whether no transaction can run until a chore has found space.
+    /// Whether no transaction can run until a maintenance task has found space.
     fn is_blocked(&self) -> bool;
 
     /// Whether a follower has kept asking for exports since the last call.
-    fn take_vain_export(&mut self) -> bool;
+    fn take_rejected_export(&mut self) -> bool;
 
     fn is_checkpoint_due(&mut self, position: &Position) -> bool;
 
@@ -96,7 +97,7 @@ pub trait Backend: Send {
 /// The shape in the verdict that asks each member for the hash of its contents.
 pub const COMPARE: u64 = u64::from_le_bytes(*b"contents");
 
-/// What decides on a checkpoint.
+/// The inputs of the decision to take a checkpoint.
 pub struct Position {
     pub now: Ticks,
     pub applied: Index,

@@ -60,7 +60,7 @@ pub fn encode<T: Serialize + DeserializeOwned>(
     read_back(Draft::new(value, root, reread::<T>, Some(type_name::<T>()))?, value, stamp)
 }
 
-/// Like [`encode`], but looks for the defaults anew.
+/// Like [`encode`], but looks for the defaults again.
 pub fn encode_state<T: Serialize + DeserializeOwned>(
     value: &T,
     stamp: Stamp,

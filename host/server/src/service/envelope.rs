@@ -42,7 +42,7 @@ pub enum Content<'a> {
         #[serde(borrow)]
         refusal: Option<&'a str>,
     },
-    /// The same for the commands whose bytes have this hash.
+    /// Like `ShapeVerdict`, for the commands whose bytes have this hash.
     CommandVerdict {
         id: u64,
         #[serde(borrow)]

@@ -28,7 +28,7 @@ pub trait State: Value + Any + Send {
     /// See [`Service::digest`].
     fn own_digest(&self) -> u64;
 
-    /// The same after it was written and read back, unless that fails.
+    /// The digest after the state was written and read back, unless that fails.
     fn digest_after_restart(&self) -> Option<u64>;
 }
 

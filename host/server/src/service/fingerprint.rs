@@ -55,7 +55,7 @@ pub fn outline(
 #[derive(Default)]
 pub struct Hasher {
     is_ordered: bool,
-    /// That of the next value.
+    /// The place of the next value.
     place: Place,
     open: Vec<Frame>,
     digest: u64,

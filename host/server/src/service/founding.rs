@@ -1,4 +1,4 @@
-//! Has the members of a new cluster store their initial state.
+//! Makes the members of a new cluster store their initial state.
 //!
 //! Without a snapshot, each start replays the log onto whatever initial state the program has by
 //! then. So the first leader logs a marker, and each member takes a snapshot once it has applied

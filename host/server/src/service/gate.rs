@@ -19,7 +19,7 @@ use crate::guards::probe::{Contents, Sampled, append};
 use crate::handle::pending::Pending;
 use crate::handle::request::{Ending, Request};
 use crate::handle::submission::{Kind, Submission};
-use crate::inquiry::{BRIEFLY, Inquiries, Task};
+use crate::inquiry::{Inquiries, SHORT_TIMEOUT, Task};
 use crate::member::{Action, Contacts, Gate, Held};
 use crate::platform::HostNode;
 
@@ -32,7 +32,7 @@ struct ServiceGate {
     /// The command that tells the cluster this member's build.
     announcement: Task<()>,
     /// The term in which this member leads, and the last entry that may be a verdict.
-    office: Option<(Term, Index)>,
+    leadership: Option<(Term, Index)>,
     running: Vec<Running>,
     /// When the results of checks expire.
     expiries: VecDeque<(Ticks, u64)>,
@@ -51,10 +51,10 @@ struct Running {
 pub fn open(inquiries: Inquiries, timing: Timing) -> Box<dyn Gate<Replica>> {
     Box::new(ServiceGate {
         inquiries,
-        down_after: timing.election_min.max(BRIEFLY),
+        down_after: timing.election_min.max(SHORT_TIMEOUT),
         replayed_at: None,
         announcement: Task::NONE,
-        office: None,
+        leadership: None,
         running: Vec::new(),
         expiries: VecDeque::new(),
         samples: Samples::default(),
@@ -71,7 +71,7 @@ impl Gate<Replica> for ServiceGate {
     ) -> Option<Action<Replica>> {
         let is_founding = self.founding.update(node);
         let has_settled = self.observe(node);
-        if node.machine_mut().backend().is_some_and(Backend::take_vain_export) {
+        if node.machine_mut().backend().is_some_and(Backend::take_rejected_export) {
             // The follower may be able to import what another build exports.
             let mut others = self.other_builds(node).into_iter();
             if let Some(to) = others.find(|to| node.transfer(Some(*to)).is_ok()) {
@@ -134,8 +134,8 @@ impl Gate<Replica> for ServiceGate {
         replica.admission().others.iter().flatten().copied().filter(differs).collect()
     }
 
-    fn doubt_digests(&self, node: &HostNode<Replica>) {
-        node.machine().doubts_digests.set(true);
+    fn include_restored_digests(&self, node: &HostNode<Replica>) {
+        node.machine().includes_restored_digests.set(true);
     }
 }
 
@@ -148,14 +148,14 @@ impl ServiceGate {
         others.clear();
         others.extend(servers.map(|it| it.member.id).filter(|id| *id != raft.member().id));
         let term = (raft.role() == RoleName::Leader).then(|| raft.term());
-        if self.office.map(|(term, _)| term) != term {
-            self.office = term.map(|term| (term, raft.last().index));
+        if self.leadership.map(|(term, _)| term) != term {
+            self.leadership = term.map(|term| (term, raft.last().index));
             self.running.clear();
             admission.wanted.clear();
             admission.checks.clear();
             admission.reset();
         }
-        let is_settled = self.office.is_some_and(|(_, last)| raft.applied() >= last);
+        let is_settled = self.leadership.is_some_and(|(_, last)| raft.applied() >= last);
         !std::mem::replace(&mut admission.is_settled, is_settled) && is_settled
     }
 
@@ -177,7 +177,7 @@ impl ServiceGate {
                 debug!("node {member} has not announced its build yet: {failure}");
             }
             // The entry may not be applied here yet.
-            inquiries.sleep(BRIEFLY).await;
+            inquiries.sleep(SHORT_TIMEOUT).await;
         });
         let started =
             Envelope::new(Content::Started { name: replica.schema().name, member, build });
@@ -259,7 +259,7 @@ impl ServiceGate {
                 Some(check) => admission.checks.insert(*id, check),
                 None => admission.checks.remove(id),
             };
-            self.expiries.push_back((now.plus(RESULT_LIFE), *id));
+            self.expiries.push_back((now.plus(RESULT_TTL), *id));
             false
         });
         self.running.len() < before
@@ -268,7 +268,9 @@ impl ServiceGate {
     /// Proposes the verdict that a command is waiting for. Returns whether there was one.
     fn log_verdict(&mut self, node: &mut HostNode<Replica>) -> bool {
         let verdict = node.machine().admission().verdict.take();
-        let Some((verdict, (_, last))) = verdict.zip(self.office.as_mut()) else { return false };
+        let Some((verdict, (_, last))) = verdict.zip(self.leadership.as_mut()) else {
+            return false;
+        };
         // A long command that was admitted as refused must not find its refusal lifted.
         if verdict.refusal.is_none() && node.long_readiness() == LongReadiness::Busy {
             return false;
@@ -327,7 +329,7 @@ fn shorten(mut why: String) -> String {
 }
 
 /// How long the result of a check counts before the members are asked again.
-const RESULT_LIFE: Ticks = Ticks(2_000_000);
+const RESULT_TTL: Ticks = Ticks(2_000_000);
 /// The wait before an incomplete check is repeated.
 const PAUSE: Ticks = Ticks(20_000);
 const REASON_BYTES: usize = 300;

@@ -94,7 +94,7 @@ impl Ledger {
     }
 
     /// A refusal that must be lifted before there is room for this one.
-    pub fn in_the_way_of(&self, subject: Subject) -> Option<Subject> {
+    pub fn refusal_to_evict(&self, subject: Subject) -> Option<Subject> {
         let first = |refusals: &Refusals, key| {
             let is_full = refusals.len() >= REFUSALS && !refusals.contains_key(&key);
             refusals.keys().next().copied().filter(|_| is_full)

@@ -1,6 +1,6 @@
 //! What the data of earlier releases lacks.
 //!
-//! It is held to the same rule as today's, as far as it shows what was written.
+//! It is held to the same rule as current data, as far as it shows what was written.
 
 /// Starts a snapshot without the ledger's refused commands. Releases up to 0.1.3 wrote it whenever
 /// there were none, and the state had no marks.

@@ -75,7 +75,8 @@ impl Pipeline {
             && self.queued_bytes < MAX_QUEUED_BYTES
     }
 
-    /// Does to its ledger what the replica will do to its own, and queues a command that takes effect.
+    /// Updates its ledger as the replica will update its own, and queues a command that takes
+    /// effect.
     pub fn rehearse(&mut self, entry: EntryId, content: Content<'_>) {
         match content {
             Content::Command { shape, bytes } => {

@@ -38,7 +38,7 @@ impl Drop for SessionThread {
     fn drop(&mut self) {
         self.jobs.close();
         if let Ok(ended) = self.ended.get_mut() {
-            let _or_busy = ended.recv_timeout(FAREWELL);
+            let _or_busy = ended.recv_timeout(CLOSE_TIMEOUT);
         }
     }
 }
@@ -166,4 +166,4 @@ impl<S: Service> fmt::Debug for Remote<S> {
 }
 
 const LIMIT: Duration = Duration::from_secs(10);
-const FAREWELL: Duration = Duration::from_millis(20);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(20);

@@ -40,7 +40,7 @@ pub struct Replica {
     admission: RefCell<Admission>,
     faults: Faults,
     /// Whether digests include the state after a restart.
-    pub(super) doubts_digests: Cell<bool>,
+    pub(super) includes_restored_digests: Cell<bool>,
     /// Whether it has applied the marker of a new cluster, and so should take a snapshot.
     is_founded: bool,
     /// Its only use is to stop the node.
@@ -95,7 +95,7 @@ impl Replica {
             schema,
             admission: RefCell::default(),
             faults,
-            doubts_digests: Cell::new(false),
+            includes_restored_digests: Cell::new(false),
             is_founded: false,
             era: Era::new(1, Ticks(1000)),
         }
@@ -176,7 +176,7 @@ impl Replica {
             return Box::new(move || digest);
         }
         let (schema, state) = (self.schema, self.erased_state().clone_boxed());
-        let (digester, is_in_doubt) = (self.digester, self.doubts_digests.get());
+        let (digester, is_in_doubt) = (self.digester, self.includes_restored_digests.get());
         let take = move || digester.take(&schema, &*state, is_in_doubt);
         if !self.faults.is_shared() {
             return Box::new(take);
@@ -370,7 +370,7 @@ impl StateMachine for Replica {
     }
 
     fn admits(&mut self, envelope: &Envelope<'_>) -> bool {
-        let has_room = |subject| self.ledger.in_the_way_of(subject).is_none();
+        let has_room = |subject| self.ledger.refusal_to_evict(subject).is_none();
         match envelope.content {
             Content::Command { shape, bytes } => {
                 self.ledger.refusal_of(u64::from_le_bytes(shape), bytes).is_some()

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 
 use crate::guards::probe::{Probe, Probed, Sampled};
-use crate::inquiry::{BRIEFLY, Inquiries};
+use crate::inquiry::{Inquiries, SHORT_TIMEOUT};
 
 /// The long commands that are arriving, the oldest first.
 #[derive(Default)]
@@ -78,7 +78,11 @@ pub async fn ask(
     for _ in 0..ATTEMPTS {
         let parts = (0..).step_by(PART_BYTES).zip(command.chunks(PART_BYTES));
         let mut probes = parts.map(|(offset, part)| {
-            inquiries.probe(&[address], Probe::Sample { checksum, length, offset, part }, BRIEFLY)
+            inquiries.probe(
+                &[address],
+                Probe::Sample { checksum, length, offset, part },
+                SHORT_TIMEOUT,
+            )
         });
         let mut in_flight: VecDeque<_> = probes.by_ref().take(WINDOW).collect();
         while let Some(probe) = in_flight.pop_front() {

@@ -10,7 +10,7 @@ use super::ledger::Ledger;
 /// Notes a command that has been applied.
 pub fn note(schema: &Schema, ledger: &mut Ledger, shape: u64, command: &[u8]) {
     if let Some(place) = ledger.missing_example(shape) {
-        // An empty one is not made again.
+        // An empty example is not recreated.
         *place = Some((schema.example)(command).unwrap_or_default());
     }
 }

@@ -59,7 +59,7 @@ pub struct Variant {
 
 pub struct Compound {
     pub form: Form,
-    /// That of a struct.
+    /// The name of a struct.
     pub name: Option<&'static str>,
     pub variant: Option<Variant>,
     pub length: Option<usize>,

@@ -78,8 +78,10 @@ impl Worker<Replica> for ServiceWorker {
         };
         let pause = pipeline.backend.as_ref().and_then(|backend| backend.pauses_at());
         let is_at_pause = pause.is_some() && !pipeline.has_commands(pause);
-        if let Some(chore) = pipeline.backend.as_mut().and_then(|it| it.chore(is_at_pause)) {
-            return Ok(Some(pipeline.start(state, Some(chore), Some(Index::ZERO))));
+        if let Some(task) =
+            pipeline.backend.as_mut().and_then(|it| it.maintenance_task(is_at_pause))
+        {
+            return Ok(Some(pipeline.start(state, Some(task), Some(Index::ZERO))));
         }
         let last = last.into_iter().chain(pause).min();
         let is_wanted = pipeline.backend.as_ref().is_some_and(|it| it.wants_transaction());

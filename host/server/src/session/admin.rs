@@ -43,8 +43,8 @@ impl Session {
     /// Whether this node is a recruit, which votes once it has caught up. `false` if no node
     /// answers.
     pub(crate) fn waits_for_vote(&mut self, id: NodeId) -> bool {
-        let is_meant = |member: &Member| member.member.id == id && member.part == Part::Recruit;
-        self.members().is_ok_and(|list| list.members.iter().any(is_meant))
+        let is_recruit = |member: &Member| member.member.id == id && member.part == Part::Recruit;
+        self.members().is_ok_and(|list| list.members.iter().any(is_recruit))
     }
 
     /// Changes the members, and returns the new version of the list. Such requests are not
@@ -66,7 +66,7 @@ impl Session {
         match self.admin(Admin::Change(change)) {
             Ok(Done::Changed(version)) => Ok(version),
             Ok(Done::Transferring(_) | Done::Members(_) | Done::Founded(..)) => {
-                Err(beside_the_point())
+                Err(unrelated_reply())
             }
             // That the id is absent now proves nothing.
             Err(failure) if is_removal && prior == Prior::Unknown => Err(failure),
@@ -120,7 +120,7 @@ impl Session {
     /// If the transfer was refused, or its outcome is unknown.
     pub fn transfer(&mut self, to: Option<NodeId>) -> Result<NodeId, Failure> {
         let Done::Transferring(successor) = self.request_transfer(to)? else {
-            return Err(beside_the_point());
+            return Err(unrelated_reply());
         };
         // If the leader chooses, another node may take the place of one that declines.
         let former = self.answered_by.filter(|_| to.is_none());
@@ -128,14 +128,14 @@ impl Session {
         let (asked, deadline) = (self.answered_by, self.now().saturating_add(self.limits.write));
         let (mut ask_at, mut pause) = (self.now().saturating_add(TRANSFER_PAUSE), TRANSFER_PAUSE);
         loop {
-            let reign = self.reign();
-            let leader = reign.map(|(id, _)| id);
+            let leader_and_term = self.leader_and_term();
+            let leader = leader_and_term.map(|(id, _)| id);
             if let Some(leader) = leader.filter(has_succeeded) {
                 return Ok(leader);
             }
             // A successor declines while it catches up. The term keeps the next leader from obeying.
             let is_due = self.now() >= ask_at && self.now().saturating_add(pause) < deadline;
-            if let Some((_, term)) = reign.filter(|_| leader == asked && is_due) {
+            if let Some((_, term)) = leader_and_term.filter(|_| leader == asked && is_due) {
                 let limits = self.limits;
                 self.limits.write = deadline.saturating_sub(self.now());
                 let repeated = self.admin_in_term(Admin::Transfer(to), term);
@@ -165,7 +165,7 @@ impl Session {
 
     /// Binds the request to a term, so that a delayed copy does not make the next leader transfer too.
     fn request_transfer(&mut self, to: Option<NodeId>) -> Result<Done, Failure> {
-        let term = self.reign().map_or(Term(0), |(_, term)| term);
+        let term = self.leader_and_term().map_or(Term(0), |(_, term)| term);
         let unanswered = self.client.counters().timeouts;
         let answer = self.admin_in_term(Admin::Transfer(to), term);
         // The node that told us the term may have missed an election. The leader then takes the
@@ -176,7 +176,7 @@ impl Session {
             Ok(_) | Err(Failure::Unknown(_)) => false,
         };
         let was_repeated = self.client.counters().timeouts != unanswered;
-        match (is_unmoved && !was_repeated).then(|| self.reign()).flatten() {
+        match (is_unmoved && !was_repeated).then(|| self.leader_and_term()).flatten() {
             Some((_, current)) if current > term => {
                 self.admin_in_term(Admin::Transfer(to), current)
             }
@@ -188,7 +188,7 @@ impl Session {
     pub(super) fn request_upgrade(&mut self) -> Result<(), Failure> {
         match self.admin(Admin::Upgrade)? {
             Done::Changed(_) => Ok(()),
-            Done::Transferring(_) | Done::Members(_) | Done::Founded(..) => Err(beside_the_point()),
+            Done::Transferring(_) | Done::Members(_) | Done::Founded(..) => Err(unrelated_reply()),
         }
     }
 
@@ -203,7 +203,7 @@ impl Session {
         let list = match self.admin(Admin::Members).map_err(Failure::without_effect)? {
             Done::Members(list) => list,
             Done::Changed(_) | Done::Transferring(_) | Done::Founded(..) => {
-                return Err(beside_the_point());
+                return Err(unrelated_reply());
             }
         };
         if !list.members.is_empty() {
@@ -237,7 +237,7 @@ impl Session {
         match self.finish_directly(limit, settled)? {
             Ok(Done::Members(list)) => Ok(self.noted(list)),
             Ok(Done::Changed(_) | Done::Transferring(_) | Done::Founded(..)) | Err(_) => {
-                Err(beside_the_point())
+                Err(unrelated_reply())
             }
         }
     }
@@ -248,15 +248,15 @@ impl Session {
     /// # Errors
     /// If the request was refused, or its outcome is unknown.
     pub fn found_alone(&mut self, given_up: Epoch) -> Result<(Epoch, EntryId), Failure> {
-        let wish = Admin::FoundAlone(given_up);
-        self.check_key(wish)?;
+        let request = Admin::FoundAlone(given_up);
+        self.check_key(request)?;
         let (started, limit) = (self.now(), self.limits.write);
         let mut status = self.status(0)?;
         let was_current = status.epoch == given_up;
         loop {
             // Binding it to the term keeps a delayed copy from acting under a later leader.
             let client = self.client.for_new_operation();
-            client.admin_in_term(Some(0), wish, status.term).map_err(not_started)?;
+            client.admin_in_term(Some(0), request, status.term).map_err(not_started)?;
             let left = started.saturating_add(limit).saturating_sub(self.now());
             let answer = self.finish_directly(left, settled);
             if let (Err(Failure::Unknown(_)), Some(timeout)) = (&answer, &mut self.timeout) {
@@ -266,7 +266,7 @@ impl Session {
             let error = match answer? {
                 Ok(Done::Founded(epoch, last)) => return Ok((epoch, last)),
                 Err(Refused::Founding(error)) => error,
-                Ok(_) | Err(_) => return Err(beside_the_point()),
+                Ok(_) | Err(_) => return Err(unrelated_reply()),
             };
             let patience = match error {
                 // A leader may not have noticed yet that its followers are gone.
@@ -399,7 +399,7 @@ fn settled(outcome: Outcome<'_>) -> Result<Result<Done, Refused>, Failure> {
         Outcome::Admin(AdminAnswer::Founded { epoch, last }) => Ok(Ok(Done::Founded(epoch, last))),
         Outcome::Admin(AdminAnswer::NotFounded(error)) => Ok(Err(Refused::Founding(error))),
         Outcome::Admin(AdminAnswer::Members { .. }) => {
-            Ok(Ok(Done::Members(member_list(&outcome).ok_or_else(beside_the_point)?)))
+            Ok(Ok(Done::Members(member_list(&outcome).ok_or_else(unrelated_reply)?)))
         }
         other => Err(ended(&other)),
     }
@@ -414,11 +414,11 @@ fn redundant(change: Change) -> Failure {
     }))
 }
 
-fn beside_the_point() -> Failure {
+fn unrelated_reply() -> Failure {
     Failure::unknown(unknown_answer())
 }
 
-/// No copy hands leadership to a node that cannot lead.
+/// No copy of a request transfers leadership to a node that cannot lead.
 const fn follows_a_transfer(error: TransferError) -> bool {
     !matches!(
         error,

@@ -1,4 +1,4 @@
-//! Has all members replace their logs by snapshots.
+//! Makes all members replace their logs by snapshots.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl Session {
                     })
                     .unwrap_or(Probed::Silent)
                 });
-                // A large state takes as long as it takes.
+                // There is no time limit while a snapshot is written, since the state may be large.
                 is_advancing |=
                     matches!(answer, Some(Probed::Answer(Compacted::Done | Compacted::Saving)));
                 is_hopeless |= matches!(answer, None | Some(Probed::Unsupported));

@@ -7,7 +7,7 @@ use std::time::Instant;
 use crate::handle::request::Done;
 use crate::handle::submission::Submission;
 
-/// A command, and when it was called for.
+/// A command, and when it was submitted.
 pub type Job = (Submission, Done, Instant);
 
 #[derive(Default)]

@@ -123,7 +123,7 @@ impl Link {
     }
 
     /// Whether the last datagram for this server is queued until a handshake completes.
-    pub fn is_shaking_hands(&self, to: SocketAddr) -> bool {
+    pub fn is_handshaking(&self, to: SocketAddr) -> bool {
         let to = Addressee { id: None, at: to.into() };
         self.sealing.as_ref().is_some_and(|(sealing, _)| sealing.is_waiting(to))
     }

@@ -6,7 +6,7 @@ use coracle::{Epoch, Fate, Outcome, Refusal};
 
 use super::Session;
 use crate::failure::{Failure, Reason, by_fate, by_refusal, not_started, refused};
-use crate::guards::name::{Called, Name};
+use crate::guards::name::{MachineName, Name};
 use crate::guards::probe::{Identity, Probe};
 use crate::report::warnings::old_member;
 
@@ -41,7 +41,7 @@ impl Session {
         let (theirs, ours) = (theirs.as_deref(), self.link.name.as_ref().map(Name::as_str));
         self.is_name_checked = theirs == ours;
         let why = || {
-            let (theirs, ours) = (Called(theirs), Called(ours));
+            let (theirs, ours) = (MachineName(theirs), MachineName(ours));
             Reason::OtherService
                 .because(format_args!("the cluster runs {theirs}, and this client is for {ours}"))
         };
@@ -71,7 +71,7 @@ impl Session {
         if let Some(Identity { name, is_store: false }) = answer.map_err(Failure::without_effect)? {
             let theirs = name.map_or_else(
                 || "a state machine of its own".to_owned(),
-                |name| Called(Some(&name)).to_string(),
+                |name| MachineName(Some(&name)).to_string(),
             );
             return Err(Failure::Refused(Reason::OtherService.because(format_args!(
                 "the cluster runs {theirs}, and this client is for coracle's store"

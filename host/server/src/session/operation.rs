@@ -117,7 +117,7 @@ impl Session {
             if let Some((done, total)) = self.client.take_progress() {
                 deadline = now.saturating_add(limit);
                 operation.surveys = Surveys::new(now, limit, operation.surveys.held);
-                self.progress.iter_mut().for_each(|told| told(done, total));
+                self.progress.iter_mut().for_each(|callback| callback(done, total));
             }
             let refusal = self.client.refusal();
             // A server may still hold the first request when a witness redirects its repetition.
@@ -136,7 +136,7 @@ impl Session {
                     (self.asks, operation.withheld) = (Some(to), None);
                     self.link.send(to, datagram);
                     self.clock = clock.plus(ticks(self.retry_delay));
-                    let is_at_risk = self.link.is_shaking_hands(to);
+                    let is_at_risk = self.link.is_handshaking(to);
                     operation.repeat =
                         is_at_risk.then(|| Repeat { to, datagram: datagram.to_vec(), due: None });
                 }
@@ -196,7 +196,7 @@ impl Session {
 
     /// Sends the repeat if it is due, and otherwise returns the time until then.
     fn repeat(&mut self, slot: &mut Option<Repeat>, now: Duration) -> Duration {
-        let Some(repeat) = slot.as_mut().filter(|it| !self.link.is_shaking_hands(it.to)) else {
+        let Some(repeat) = slot.as_mut().filter(|it| !self.link.is_handshaking(it.to)) else {
             return Duration::MAX;
         };
         let left = repeat.due.get_or_insert(now + REPEAT_DELAY).saturating_sub(now);
@@ -252,7 +252,7 @@ impl Session {
         self.asked = (sent, busy);
         let timeout = &*self.timeout.insert(timeout);
         match fate {
-            Fate::Unknown if timeout.is_turned_away() => Effect::TurnedAway.after(timeout),
+            Fate::Unknown if timeout.is_always_busy() => Effect::RefusedAsBusy.after(timeout),
             fate => by_fate(fate, timeout),
         }
     }
@@ -268,8 +268,8 @@ impl Session {
             // The leader that was busy may have lost its majority since.
             let is_leaderless = statuses.iter().all(|status| status.leader.is_none());
             let lost = cause.filter(|it| is_leaderless && matches!(it, Cause::NoMajority { .. }));
-            let is_unled = is_leaderless && operation.is_leaderless;
-            let otherwise = if is_unled { Cause::NoLeader } else { Cause::Busy };
+            let lacks_leader = is_leaderless && operation.is_leaderless;
+            let otherwise = if lacks_leader { Cause::NoLeader } else { Cause::Busy };
             return lost.or_else(|| Cause::of_nodes(statuses)).unwrap_or(otherwise);
         }
         let otherwise = if operation.is_leaderless { Cause::NoLeader } else { Cause::Unanswered };
@@ -281,7 +281,7 @@ impl Session {
 
     /// Waits for a datagram until the client's next deadline, or for `longest`.
     fn receive(&mut self, operation: &mut Operation, longest: Duration) {
-        if self.passes_over(operation) {
+        if self.skip_refusing_server(operation) {
             return;
         }
         let stopped = self.clock.since(self.link.ticks());
@@ -324,7 +324,7 @@ impl Session {
 
     /// Turns to the next server at once if the one asked has refused, and returns whether it did.
     /// When all refuse, the client waits as for an answer.
-    fn passes_over(&mut self, operation: &mut Operation) -> bool {
+    fn skip_refusing_server(&mut self, operation: &mut Operation) -> bool {
         let mut turns = false;
         while let Some(address) = self.link.transport.next_refusal() {
             operation.surveys.round.give_up(address);

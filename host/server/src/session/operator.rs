@@ -9,7 +9,7 @@ use coracle::{Change, LogSize, NodeId, Sizes};
 use super::Session;
 use crate::addressing::{any_address, encode, from_here, place, server};
 use crate::failure::Failure;
-use crate::guards::name::Called;
+use crate::guards::name::MachineName;
 use crate::handle::Handle;
 use crate::handle::pending::Pending;
 use crate::handle::request::Contact;
@@ -37,7 +37,7 @@ impl<M: ThreadMachine> Handle<M> {
                 Sizes::witness(DATAGRAM_BYTES)
             } else {
                 if let Some(name) = newcomer.ask_name().filter(|it| it.as_deref() != ours) {
-                    let (theirs, ours) = (Called(name.as_deref()), Called(ours));
+                    let (theirs, ours) = (MachineName(name.as_deref()), MachineName(ours));
                     return Err(refused(format!(
                         "node {id} runs {theirs}, and this cluster {ours}"
                     )));
@@ -142,8 +142,8 @@ impl Session {
         let mut down: Vec<_> = members.iter().map(|member| member.member).collect();
         // A node that has lost its data is not the member that it was.
         down.retain(|member| {
-            let told = listing.told.get(&member.id);
-            told.is_none_or(|status| member.has_incarnation() && status.member != *member)
+            let reported = listing.statuses.get(&member.id);
+            reported.is_none_or(|status| member.has_incarnation() && status.member != *member)
         });
         // A member behind NAT may be reachable only for the leader.
         if let Some(leader) = address_of_leader(&listing).filter(|_| !down.is_empty()) {
@@ -165,7 +165,7 @@ impl Session {
 
 /// `None` unless the leader has answered.
 fn address_of_leader(listing: &Listing) -> Option<SocketAddr> {
-    let (_, id, _) = listing.leader().filter(|(_, id, _)| listing.told.contains_key(id))?;
+    let (_, id, _) = listing.leader().filter(|(_, id, _)| listing.statuses.contains_key(id))?;
     place(&listing.list.members.iter().find(|member| member.member.id == id)?.address)
 }
 

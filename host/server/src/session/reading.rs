@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::Session;
 use super::survey::Surveys;
 use crate::failure::{
-    Failure, ended, formed_anew, is_not_understood, not_started, not_understood, unknown_answer,
+    Failure, ended, epoch_ended, is_not_understood, not_started, not_understood, unknown_answer,
 };
 use crate::limits::{DATAGRAM_BYTES, SHORT_BYTES};
 use crate::platform::ticks;
@@ -40,9 +40,9 @@ impl Session {
         let bytes = crate::encoding::encode(query)
             .map_err(|error| Failure::refused(format!("the query cannot be sent: {error}")))?;
         self.check_store(self.limits.read)?;
-        self.turn_to_reader();
+        self.swap_reader();
         let answer = self.read(&bytes, take);
-        self.turn_to_reader();
+        self.swap_reader();
         answer
     }
 
@@ -80,7 +80,7 @@ impl Session {
     }
 
     /// Swaps the client for queries in or out.
-    const fn turn_to_reader(&mut self) {
+    const fn swap_reader(&mut self) {
         if let Some(reader) = &mut self.reader {
             std::mem::swap(reader, &mut self.client);
         }
@@ -114,15 +114,15 @@ impl Session {
                 }
                 Answered::NotUnderstood => return Ok(None),
                 Answered::SessionGone => continue,
-                Answered::WorldEnded => {
+                Answered::EpochEnded => {
                     // The change of epoch is reported only once.
                     (self.query_epoch, self.epoch) = (Some(self.heard_in), Some(self.heard_in));
-                    return Err(anew());
+                    return Err(new_epoch_failure());
                 }
             };
             // Earlier answers came from an epoch that has ended.
             return match self.query_epoch.replace(self.heard_in) {
-                Some(before) if before != self.heard_in => Err(anew()),
+                Some(before) if before != self.heard_in => Err(new_epoch_failure()),
                 Some(_) | None => Ok(Some(answer)),
             };
         }
@@ -137,7 +137,7 @@ enum Answered<T> {
     /// The session has expired; the query can be repeated without it.
     SessionGone,
     /// The session's epoch has ended.
-    WorldEnded,
+    EpochEnded,
 }
 
 fn answered<T>(
@@ -150,13 +150,13 @@ fn answered<T>(
             None => Err(unknown_answer()),
         },
         Outcome::SessionExpired => Ok(Answered::SessionGone),
-        Outcome::EpochEnded => Ok(Answered::WorldEnded),
+        Outcome::EpochEnded => Ok(Answered::EpochEnded),
         other if is_not_understood(&other) => Ok(Answered::NotUnderstood),
         other => Err(ended(&other)),
     }
 }
 
 /// The failure of the first query in a new epoch.
-fn anew() -> Failure {
-    Failure::Refused(formed_anew("; ask again for the present value"))
+fn new_epoch_failure() -> Failure {
+    Failure::Refused(epoch_ended("; ask again for the present value"))
 }

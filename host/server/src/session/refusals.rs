@@ -2,9 +2,9 @@
 //! an unconnected socket.
 
 #[cfg(all(target_os = "linux", not(coracle_portable)))]
-pub use linux::{heed, next};
+pub use linux::{enable, next};
 #[cfg(any(not(target_os = "linux"), coracle_portable))]
-pub use other::{heed, next};
+pub use other::{enable, next};
 
 #[cfg(all(target_os = "linux", not(coracle_portable)))]
 mod linux {
@@ -16,13 +16,13 @@ mod linux {
     use nix::sys::socket::{MsgFlags, SockaddrStorage, recvmsg, setsockopt, sockopt};
 
     /// Enables the reports. Calls on the socket may then fail because of an earlier datagram.
-    pub fn heed(socket: &UdpSocket) {
+    pub fn enable(socket: &UdpSocket) {
         // An IPv6 socket needs both options, since it may also send to IPv4.
-        let mut told = setsockopt(socket, sockopt::Ipv4RecvErr, &true);
+        let mut result = setsockopt(socket, sockopt::Ipv4RecvErr, &true);
         if socket.local_addr().is_ok_and(|address| address.is_ipv6()) {
-            told = told.and(setsockopt(socket, sockopt::Ipv6RecvErr, &true));
+            result = result.and(setsockopt(socket, sockopt::Ipv6RecvErr, &true));
         }
-        if let Err(error) = told {
+        if let Err(error) = result {
             debug!("closed ports cannot be detected: {error}");
         }
     }
@@ -31,8 +31,8 @@ mod linux {
     pub fn next(socket: &UdpSocket) -> Option<SocketAddr> {
         let mut none = [IoSliceMut::new(&mut [])];
         let flags = MsgFlags::MSG_ERRQUEUE | MsgFlags::MSG_DONTWAIT;
-        let told = recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut none, None, flags);
-        let to = told.ok()?.address?;
+        let result = recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut none, None, flags);
+        let to = result.ok()?.address?;
         let ipv4 = to.as_sockaddr_in().map(|it| SocketAddrV4::from(*it).into());
         ipv4.or_else(|| to.as_sockaddr_in6().map(|it| SocketAddrV6::from(*it).into()))
     }
@@ -42,7 +42,7 @@ mod linux {
 mod other {
     use std::net::{SocketAddr, UdpSocket};
 
-    pub const fn heed(_: &UdpSocket) {}
+    pub const fn enable(_: &UdpSocket) {}
 
     pub const fn next(_: &UdpSocket) -> Option<SocketAddr> {
         None

@@ -17,7 +17,7 @@ use super::Session;
 use super::jobs::Jobs;
 use super::link::{PACE, Received};
 use crate::addressing::loopback;
-use crate::failure::{Failure, Reason, Why, ended, formed_anew, not_started};
+use crate::failure::{Failure, Reason, Why, ended, epoch_ended, not_started};
 use crate::member::{Commands, Outgoing};
 use crate::platform::ticks;
 use crate::stream::{Replies, backed_off};
@@ -179,7 +179,7 @@ impl Session {
             other => Err(ended(&other)),
         })?;
         let is_same = before.is_none() || before == self.epoch;
-        is_same.then_some(()).ok_or_else(|| Failure::Refused(formed_anew("")))
+        is_same.then_some(()).ok_or_else(|| Failure::Refused(epoch_ended("")))
     }
 }
 

@@ -57,10 +57,10 @@ impl Session {
         // The addresses that members use among themselves may be unreachable from here.
         let members = list.places().into_iter().map(|(_, address)| address);
         let servers = self.servers().iter().map(|server| server.address);
-        let told = self.statuses_at(members.chain(servers), limit).into_iter();
-        let told = told.filter(|(at, status)| !self.following.is_foreign(*at, status.epoch));
-        let told: Statuses = told.map(|(_, status)| (status.member.id, status)).collect();
-        Ok(told.into_values().collect())
+        let answers = self.statuses_at(members.chain(servers), limit).into_iter();
+        let answers = answers.filter(|(at, status)| !self.following.is_foreign(*at, status.epoch));
+        let answers: Statuses = answers.map(|(_, status)| (status.member.id, status)).collect();
+        Ok(answers.into_values().collect())
     }
 
     /// Asks the nodes at these addresses for their status, all at once. Nodes that do not answer

@@ -32,7 +32,7 @@ impl Udp {
 
     fn bind(source: IpAddr) -> io::Result<Self> {
         let socket = UdpSocket::bind((source, 0))?;
-        refusals::heed(&socket);
+        refusals::enable(&socket);
         allow_fragments(&socket)?;
         let loopback: IpAddr =
             if source.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
@@ -60,7 +60,7 @@ impl Udp {
         }
     }
 
-    /// Tells a [`Bell`] from a datagram.
+    /// Distinguishes the wake-up of a [`SocketWaker`] from a datagram.
     fn accept(&self, (length, from): (usize, SocketAddr)) -> io::Result<(usize, SocketAddr)> {
         (from != self.own).then(|| (length, self.unmap(from))).ok_or(ErrorKind::Interrupted.into())
     }
@@ -111,7 +111,7 @@ impl Transport for Udp {
     }
 
     fn waker(&self) -> Option<Waker> {
-        Some(Arc::new(Bell { socket: self.socket.try_clone().ok()?, own: self.own }).into())
+        Some(Arc::new(SocketWaker { socket: self.socket.try_clone().ok()?, own: self.own }).into())
     }
 
     fn next_refusal(&mut self) -> Option<SocketAddr> {
@@ -124,12 +124,12 @@ impl Transport for Udp {
 }
 
 /// Ends a wait with an empty datagram from the socket to itself.
-struct Bell {
+struct SocketWaker {
     socket: UdpSocket,
     own: SocketAddr,
 }
 
-impl Wake for Bell {
+impl Wake for SocketWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }

@@ -31,22 +31,22 @@ impl Session {
         // The addresses that members use among themselves may be unreachable from here.
         let listed = list.places().into_iter().map(|(_, address)| address);
         let given = self.servers().iter().map(|server| server.address);
-        let mut told = self.statuses_at(listed.chain(given), MAX_SILENCE);
-        told.retain(|(_, status)| status.epoch == self.heard_in);
-        let leaders = told.iter().filter(|(_, status)| status.role == RoleName::Leader);
+        let mut answers = self.statuses_at(listed.chain(given), MAX_SILENCE);
+        answers.retain(|(_, status)| status.epoch == self.heard_in);
+        let leaders = answers.iter().filter(|(_, status)| status.role == RoleName::Leader);
         let leader = leaders.max_by_key(|(_, status)| status.term);
         if leader.is_some_and(|(_, status)| status.has_wide_sessions) {
             return Ok(false);
         }
         // A witness applies no entries, so any version will do.
         let servers = list.members.iter().filter(|member| !member.is_witness());
-        let status_of = |id| told.iter().map(|(_, it)| it).find(|it| it.member.id == id);
+        let status_of = |id| answers.iter().map(|(_, it)| it).find(|it| it.member.id == id);
         let mut down: Vec<_> = servers.clone().map(|member| member.member.id).collect();
         down.retain(|id| status_of(*id).is_none());
         // A member behind NAT may be reachable only for the leader.
-        if !down.is_empty() && told.iter().any(|(_, status)| status.leader.is_some()) {
+        if !down.is_empty() && answers.iter().any(|(_, status)| status.leader.is_some()) {
             self.sleep((began + MAX_SILENCE).saturating_sub(self.now()));
-            let lost = leader.map(|(at, _)| self.lost_by(*at)).unwrap_or_default();
+            let lost = leader.map(|(at, _)| self.unheard_by(*at)).unwrap_or_default();
             down.retain(|id| lost.contains(id));
         }
         let obstacles = servers.filter_map(|member| match member.member.id {
@@ -58,7 +58,7 @@ impl Session {
     }
 
     /// The members that this leader has not heard lately. It is empty if the leader does not answer.
-    fn lost_by(&self, leader: SocketAddr) -> Vec<NodeId> {
+    fn unheard_by(&self, leader: SocketAddr) -> Vec<NodeId> {
         let Ok(mut leader) = self.with_servers(&[server(leader)]) else { return Vec::new() };
         let is_heard = |peer: &PeerStatus| {
             peer.progress.is_some_and(|progress| progress.silent_for < ticks(MAX_SILENCE))

@@ -112,7 +112,7 @@ impl<M: ThreadMachine> Steps<M> {
     pub(crate) fn run_on_own_thread(&mut self) -> io::Result<End> {
         caught(|| self.run()).unwrap_or_else(|why| {
             let why = format!("its thread has panicked: {why}");
-            self.inbox.ending.tell(Err(why.clone()));
+            self.inbox.ending.publish(Err(why.clone()));
             Err(io::Error::other(why))
         })
     }
@@ -164,7 +164,7 @@ impl<M: ThreadMachine> Steps<M> {
     /// When the member cannot continue.
     pub fn poll(&mut self) -> io::Result<Option<End>> {
         let end = self.member.poll(&mut self.event_loop).map_err(|error| self.fail(error))?;
-        Ok(end.inspect(|end| self.inbox.ending.tell(Ok(*end))))
+        Ok(end.inspect(|end| self.inbox.ending.publish(Ok(*end))))
     }
 
     /// Waits for a datagram, a handle, the disk or the next deadline.
@@ -178,7 +178,7 @@ impl<M: ThreadMachine> Steps<M> {
     /// Tells the handles why the member has ended.
     fn fail(&self, error: io::Error) -> io::Error {
         let error = self.member.explain(error);
-        self.inbox.ending.tell(Err(error.to_string()));
+        self.inbox.ending.publish(Err(error.to_string()));
         error
     }
 }
@@ -186,7 +186,7 @@ impl<M: ThreadMachine> Steps<M> {
 /// Wakes the threads that wait for the member's end.
 impl<M: ThreadMachine> Drop for Steps<M> {
     fn drop(&mut self) {
-        self.inbox.ending.tell(if std::thread::panicking() {
+        self.inbox.ending.publish(if std::thread::panicking() {
             Err("its thread has panicked".to_owned())
         } else {
             Ok(End::Killed)

@@ -19,7 +19,7 @@ struct Refused {
     last: Ticks,
     /// The first send since the last failure.
     sent_at: Option<Ticks>,
-    is_told: bool,
+    is_logged: bool,
 }
 
 impl Unsent {
@@ -37,14 +37,20 @@ impl Unsent {
         debug!("a datagram to {to} is lost: {error}");
         let Some(refused) = self.all.iter_mut().find(|refused| refused.to == to) else {
             if self.all.len() < MAX_DESTINATIONS {
-                self.all.push(Refused { to, since: now, last: now, sent_at: None, is_told: false });
+                self.all.push(Refused {
+                    to,
+                    since: now,
+                    last: now,
+                    sent_at: None,
+                    is_logged: false,
+                });
             }
             return;
         };
         refused.last = now;
         refused.sent_at = None;
-        if !refused.is_told && now.since(refused.since) >= LONG {
-            refused.is_told = true;
+        if !refused.is_logged && now.since(refused.since) >= LONG {
+            refused.is_logged = true;
             warn!("this machine cannot send datagrams to {to}: {error}");
         }
     }
@@ -59,7 +65,7 @@ impl Unsent {
     #[cold]
     fn forget(&mut self, now: Ticks) {
         self.all.retain(|refused| {
-            if !refused.is_told {
+            if !refused.is_logged {
                 return now.since(refused.last) < LONG.times(2);
             }
             // A pause proves nothing: the addresses of a silent member are tried in turn.
@@ -89,7 +95,7 @@ mod tests {
         let mut unsent = Unsent::default();
         let at = |unsent: &mut Unsent, now| {
             unsent.on_refused(to, &error, Ticks(now));
-            unsent.all[0].is_told
+            unsent.all[0].is_logged
         };
         assert!(!at(&mut unsent, 0) && !at(&mut unsent, 999_999), "it may be a moment's trouble");
         assert!(at(&mut unsent, 1_000_000));

@@ -32,7 +32,7 @@ impl Snapshots {
     pub fn new(most: usize, wake: impl Fn() + Send + Sync + 'static) -> Self {
         let wake: Arc<dyn Fn() + Send + Sync> = Arc::new(wake);
         Self::with_spawner(most, move |task| {
-            let woken = Woken(Arc::clone(&wake));
+            let woken = WakeOnDrop(Arc::clone(&wake));
             let thread = thread::Builder::new().name("snapshot".to_owned()).spawn(move || {
                 // Dropped last, also if writing panics.
                 let _woken = woken;
@@ -82,16 +82,16 @@ impl Snapshots {
         if draft.rest.is_none() && draft.written.length() <= SHORT_BYTES {
             return Saving::Done(self.keep(draft.finish()));
         }
-        let (tell, told) = channel();
+        let (sender, receiver) = channel();
         let spawned = (self.spawn)(Box::new(move || {
             // The storage may have been dropped.
-            let _told = tell.send(draft.finish());
+            let _sent = sender.send(draft.finish());
         }));
         if spawned.is_err() {
             // The node retries later.
             return Saving::Done(SaveOutcome::NoRoom);
         }
-        self.next = Some(told);
+        self.next = Some(receiver);
         Saving::Submitted
     }
 
@@ -168,9 +168,9 @@ impl Sink for Draft {
 }
 
 /// Wakes the member's loop when it is dropped.
-struct Woken(Arc<dyn Fn() + Send + Sync>);
+struct WakeOnDrop(Arc<dyn Fn() + Send + Sync>);
 
-impl Drop for Woken {
+impl Drop for WakeOnDrop {
     fn drop(&mut self) {
         (self.0)();
     }
@@ -189,9 +189,9 @@ mod tests {
 
     /// Creates snapshots with this limit, and a receiver for their wake-ups.
     fn snapshots(most: usize) -> (Snapshots, Receiver<()>) {
-        let (tell, told) = channel();
-        let tell = move || tell.send(()).unwrap_or_default();
-        (Snapshots::new(most, tell), told)
+        let (sender, receiver) = channel();
+        let wake = move || sender.send(()).unwrap_or_default();
+        (Snapshots::new(most, wake), receiver)
     }
 
     fn kept(bytes: &[u8]) -> SaveOutcome {
@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_kept_when_all_of_it_is_written() {
-        let (mut snapshots, told) = snapshots(100);
+        let (mut snapshots, receiver) = snapshots(100);
         assert_eq!(snapshots.save(&|sink| sink.write(b"old")), Saving::Done(kept(b"old")));
         let (go, wait) = sync_channel::<()>(0);
         let wait = std::sync::Mutex::new(wait);
@@ -225,7 +225,7 @@ mod tests {
         assert_eq!(snapshots.take_saved().unwrap(), None);
         assert_eq!(read(&snapshots, Place::Kept, 3), b"old");
         go.send(()).unwrap();
-        told.recv().unwrap();
+        receiver.recv().unwrap();
         assert_eq!(read(&snapshots, Place::Kept, 3), b"old", "the node does not know of it yet");
         assert_eq!(snapshots.take_saved().unwrap(), Some(kept(b"first rest")));
         assert_eq!(read(&snapshots, Place::Kept, 10), b"first rest");
@@ -234,26 +234,26 @@ mod tests {
 
     #[test]
     fn one_that_is_too_long_finds_no_room_now_or_later() {
-        let (mut snapshots, told) = snapshots(2 * SHORT_BYTES);
+        let (mut snapshots, receiver) = snapshots(2 * SHORT_BYTES);
         let bytes = vec![1; 2 * SHORT_BYTES];
         assert_eq!(snapshots.save(&|sink| sink.write(&bytes)), Saving::Submitted);
-        told.recv().unwrap();
+        receiver.recv().unwrap();
         assert_eq!(snapshots.take_saved().unwrap(), Some(kept(&bytes)));
         let save = |sink: &mut dyn Sink| sink.write(&bytes).and_then(|()| sink.write(&[1]));
         assert_eq!(snapshots.save(&save), Saving::Done(SaveOutcome::NoRoom));
         let rest = Later::new(move |sink| sink.write(&bytes));
         let save = |sink: &mut dyn Sink| sink.write(&[1]).map(|()| assert!(sink.defer(&rest)));
         assert_eq!(snapshots.save(&save), Saving::Submitted);
-        told.recv().unwrap();
+        receiver.recv().unwrap();
         assert_eq!(snapshots.take_saved().unwrap(), Some(SaveOutcome::NoRoom));
     }
 
     #[test]
     fn a_thread_that_panics_is_told_and_one_that_nobody_waits_for_ends() {
-        let (mut snapshots, told) = snapshots(100);
+        let (mut snapshots, receiver) = snapshots(100);
         let panics = Later::new(|_| panic!("as it was told"));
         snapshots.save(&|sink| sink.defer(&panics).then_some(()).ok_or(Full));
-        told.recv().unwrap();
+        receiver.recv().unwrap();
         assert!(snapshots.take_saved().unwrap_err().to_string().contains("panicked"));
         let (go, wait) = sync_channel::<()>(0);
         let wait = std::sync::Mutex::new(wait);
@@ -264,8 +264,8 @@ mod tests {
         snapshots.save(&|sink| sink.defer(&rest).then_some(()).ok_or(Full));
         drop((snapshots, rest));
         go.send(()).unwrap();
-        assert_eq!(told.recv(), Ok(()));
-        assert!(told.recv().is_err(), "the thread has ended, and let go of all");
+        assert_eq!(receiver.recv(), Ok(()));
+        assert!(receiver.recv().is_err(), "the thread has ended, and let go of all");
     }
 
     #[test]

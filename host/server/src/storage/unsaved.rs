@@ -28,7 +28,7 @@ impl Unsaved {
         Self { submitted: None, refused_after: None, is_abandoned, traffic, syncs: 0, progress }
     }
 
-    /// Returns a function with which the snapshot's thread says that the disk is not at fault.
+    /// Returns a function with which the snapshot's thread reports that the disk is not at fault.
     pub fn abandoner(&self) -> impl Fn() + Send + Sync + use<> {
         let is_abandoned = Arc::clone(&self.is_abandoned);
         move || is_abandoned.store(true, Ordering::SeqCst)

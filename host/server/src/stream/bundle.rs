@@ -17,7 +17,7 @@ pub struct Bundle {
     grant: Grant,
     items: Vec<u8>,
     count: u8,
-    /// The length that pays for the replies, which must not exceed the requests.
+    /// The length that covers the replies, which must not exceed the requests.
     charge: usize,
 }
 

@@ -68,7 +68,7 @@ impl Streams {
         true
     }
 
-    /// Has the reply to this client's request bundled.
+    /// Marks the reply to this client's request for bundling.
     pub fn expect(&mut self, client: ClientId) {
         if let Some((peer, lane)) = find(&mut self.all, client) {
             peer.awaited[usize::from(lane / 64)] |= 1 << (lane % 64);

@@ -48,7 +48,7 @@ impl Owner {
     }
 
     /// Whether this process runs as root, and this owner is another user.
-    pub fn is_served_by_root(self) -> bool {
+    pub fn needs_chown(self) -> bool {
         self.user != ROOT && rustix::process::geteuid().is_root()
     }
 
@@ -60,7 +60,7 @@ impl Owner {
 
         use rustix::fs::{Mode, OFlags, open};
 
-        if !self.is_served_by_root() {
+        if !self.needs_chown() {
             return Ok(());
         }
         let change = || {
@@ -88,7 +88,7 @@ impl Owner {
         Ok(Self { user: ROOT, group: ROOT })
     }
 
-    pub const fn is_served_by_root(self) -> bool {
+    pub const fn needs_chown(self) -> bool {
         false
     }
 

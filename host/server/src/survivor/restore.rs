@@ -40,7 +40,7 @@ pub struct Restore {
     log_entries: usize,
     owner: Option<Owner>,
     seed: Option<[u8; 32]>,
-    scatters: bool,
+    randomizes_index: bool,
     date: SystemTime,
     ancestors: Vec<Epoch>,
     machines: Vec<String>,
@@ -57,7 +57,7 @@ impl Restore {
             log_entries,
             owner: None,
             seed: None,
-            scatters: true,
+            randomizes_index: true,
             date: SystemTime::now(),
             ancestors: Vec::new(),
             machines: Vec::new(),
@@ -97,7 +97,7 @@ impl Restore {
 
     /// Continues exactly 2^40 entries after the old log, for a caller that keeps its restores apart.
     pub(crate) const fn exact(mut self) -> Self {
-        self.scatters = false;
+        self.randomizes_index = false;
         self
     }
 
@@ -230,7 +230,7 @@ impl Restore {
             (options(identity, Address::EMPTY), memory(self.log_bytes, self.log_entries));
         let raft = Raft::recover(&options, &[], memory, random, FastChecksum, &saved)?;
         let mut node = Settings::default().assemble(raft, storage, machine);
-        Ok(found(&mut node, self.scatters).map_err(Failure::why)?)
+        Ok(found(&mut node, self.randomizes_index).map_err(Failure::why)?)
     }
 }
 

@@ -35,7 +35,7 @@ pub struct Flight {
     pub window: usize,
     pub round_trip: Ticks,
     /// When an item was last confirmed.
-    news_at: Ticks,
+    confirmed_at: Ticks,
     /// When the flight last timed out, and how many probes that still allows.
     probed_at: Ticks,
     probes: usize,
@@ -63,7 +63,7 @@ impl Flight {
             lost: VecDeque::new(),
             window: WINDOW,
             round_trip,
-            news_at: now,
+            confirmed_at: now,
             probed_at: now,
             probes: 0,
             has_lost: false,
@@ -93,7 +93,7 @@ impl Flight {
         let before = self.count;
         for item in items {
             if let Some(is_confirmed @ false) = self.confirmed.get_mut(item) {
-                (*is_confirmed, self.count, self.news_at) = (true, self.count + 1, now);
+                (*is_confirmed, self.count, self.confirmed_at) = (true, self.count + 1, now);
             }
         }
         while self.confirmed.get(self.upto) == Some(&true) {
@@ -126,7 +126,7 @@ impl Flight {
     /// Starts again after a [stall](Self::stalls_at). That says nothing about the path's capacity, and
     /// what was in flight is lost.
     pub fn resume(&mut self, now: Ticks) {
-        self.news_at = now;
+        self.confirmed_at = now;
         self.lost.extend(self.sent.drain(..).map(|sent| sent.item));
         self.path.congestion.forget();
     }
@@ -170,14 +170,14 @@ impl Flight {
 
     /// When to give up on this peer, unless it confirms something.
     pub fn stalls_at(&self) -> Ticks {
-        self.news_at.plus(self.timeout().times(4).max(MIN_STALL))
+        self.confirmed_at.plus(self.timeout().times(4).max(MIN_STALL))
     }
 
     /// When to probe, unless something is confirmed first. The wait grows with the peer's silence.
     fn times_out_at(&self) -> Ticks {
         let Some(oldest) = self.sent.front() else { return Ticks::NEVER };
-        let timeout = self.timeout().max(Ticks(self.probed_at.since(self.news_at).0 / 2));
-        oldest.at.max(self.news_at).max(self.probed_at).plus(timeout)
+        let timeout = self.timeout().max(Ticks(self.probed_at.since(self.confirmed_at).0 / 2));
+        oldest.at.max(self.confirmed_at).max(self.probed_at).plus(timeout)
     }
 
     fn timeout(&self) -> Ticks {

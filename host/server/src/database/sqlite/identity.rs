@@ -21,10 +21,10 @@ impl<S: Schema> Identity<S> {
         }
     };
 
-    const BUFFER: [u8; NAME_BYTES] = spell(S::NAME.as_bytes(), Self::HASH);
+    const BUFFER: [u8; NAME_BYTES] = build_name(S::NAME.as_bytes(), Self::HASH);
 }
 
-const fn spell(name: &[u8], hash: u32) -> [u8; NAME_BYTES] {
+const fn build_name(name: &[u8], hash: u32) -> [u8; NAME_BYTES] {
     assert!(matches!(name.len(), 1..=46), "`Schema::NAME` must have 1 to 46 bytes");
     let mut buffer = [0; NAME_BYTES];
     let (start, rest) = buffer.split_at_mut(name.len());

@@ -130,7 +130,7 @@ impl Rules {
         let State { scope: Some(scope), verdict } = &mut *self.state() else {
             return Authorization::Allow;
         };
-        if let Some(why) = objection(context) {
+        if let Some(why) = denial_reason(context) {
             verdict.forbidden = Some(why.to_owned());
             return Authorization::Deny;
         }
@@ -141,7 +141,7 @@ impl Rules {
     }
 }
 
-fn objection(context: AuthContext<'_>) -> Option<&'static str> {
+fn denial_reason(context: AuthContext<'_>) -> Option<&'static str> {
     use AuthAction as A;
 
     let is_ours = |name: &str| name.to_ascii_lowercase().starts_with("coracle_");

@@ -36,7 +36,8 @@ pub fn all(db: &Connection) -> Result<Vec<Table>> {
     tables.collect()
 }
 
-/// Creates [`SEQUENCE`]. SQLite would do so on demand and for good, so only some members had it.
+/// Creates [`SEQUENCE`]. SQLite would do so on demand and never drop it, so only some members would
+/// have it.
 pub fn create_sequence(db: &Connection) -> Result<()> {
     if db.table_exists(None, SEQUENCE)? {
         return Ok(());

@@ -106,14 +106,14 @@ impl Writer {
         let rolled_back =
             if self.db.is_autocommit() { Ok(()) } else { self.db.execute_batch("ROLLBACK") };
         // No error may follow a commit, and these cost only time or space.
-        let tidy = |sql| {
+        let execute_or_warn = |sql| {
             self.db.execute_batch(sql).unwrap_or_else(|why| warn!("`{sql}` has failed: {why}"));
         };
         if must_sync {
-            tidy("PRAGMA synchronous = NORMAL");
+            execute_or_warn("PRAGMA synchronous = NORMAL");
         }
         match outcome {
-            Ok(true) => tidy("PRAGMA wal_checkpoint(PASSIVE)"),
+            Ok(true) => execute_or_warn("PRAGMA wal_checkpoint(PASSIVE)"),
             Ok(false) => {}
             Err(why) if why.downcast_ref().is_some_and(is_full) => {
                 self.trim_log();

@@ -55,10 +55,10 @@ fn halted(cluster: &Cluster<'_>) -> Option<Cause> {
     // If no server that answers has the witnessed entries, they are on one that may return.
     let is_witness_ahead =
         cluster.nodes.iter().all(|node| node.is_witness || !node.state.is_current());
-    let may_have_them = |node: &Verdict| {
+    let may_have_entries = |node: &Verdict| {
         node.state.is_current() || matches!(node.state, State::Silent | State::Unasked)
     };
-    let may_catch_up = is_witness_ahead || cluster.voting_servers().any(may_have_them);
+    let may_catch_up = is_witness_ahead || cluster.voting_servers().any(may_have_entries);
     (is_any(State::Lost) || is_any(State::Hopeless) && !may_catch_up).then_some(Cause::Halted)
 }
 

@@ -51,7 +51,7 @@ impl Names {
         let inquiries = self.inquiries.clone();
         Task::new(async move {
             let addresses: Vec<_> = candidates.iter().map(|(_, address)| *address).collect();
-            let answers = who_answers(&inquiries, &addresses, epoch).await;
+            let answers = ids_at(&inquiries, &addresses, epoch).await;
             candidates.retain(|candidate| answers.contains(candidate));
             candidates
         })
@@ -80,7 +80,7 @@ async fn identify(
 ) -> Vec<Found> {
     // The search is repeated for as long as a member is silent.
     let Ok(servers) = resolve_servers(&inquiries, &list, listen).await else { return Vec::new() };
-    let mut found = who_answers(&inquiries, &servers, epoch).await;
+    let mut found = ids_at(&inquiries, &servers, epoch).await;
     let answering: Vec<SocketAddr> = found.iter().map(|(_, address)| *address).collect();
     // A leader that has moved too knows only this member's old address, and sends it nothing.
     if let Ok(listed) = inquiries.members(&answering, ANSWER_LIMIT).await {
@@ -94,7 +94,7 @@ async fn identify(
 }
 
 /// The ids of the nodes at these addresses, except for those of other clusters.
-async fn who_answers(
+async fn ids_at(
     inquiries: &Inquiries,
     addresses: &[SocketAddr],
     epoch: Epoch,

@@ -1,7 +1,8 @@
 //! Compares digests of the members' states at one index, and raises an alarm if they differ.
 //!
-//! The leader picks the last index of its log, which no member has passed yet, and asks all of them for
-//! their digest there. Nothing enters the log. A member that hears of it too late sits the round out.
+//! The leader picks the last index of its log, which no member has passed yet, and asks all of them
+//! for their digest there. Nothing enters the log. A member that hears of it too late skips the
+//! round.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -14,7 +15,7 @@ use crate::environment::Environment;
 use crate::guards::digest::Freeze;
 use crate::guards::fault::caught;
 use crate::guards::probe::{Digest, Probe, Probed, Progress};
-use crate::inquiry::{BRIEFLY, Inquiries, Task};
+use crate::inquiry::{Inquiries, SHORT_TIMEOUT, Task};
 use crate::member::contacts::Contacts;
 use crate::platform::HostNode;
 use crate::report::warnings::diverged;
@@ -72,7 +73,8 @@ impl<M: StateMachine> Comparison<M> {
         self.is_in_doubt
     }
 
-    /// Whether the states differ. If only a closer look can tell, the next round takes that.
+    /// Whether the states differ. If that needs the digest after a restart, the next round includes
+    /// it.
     fn judge(&mut self, ours: Digest, theirs: Digest) -> Option<bool> {
         if ours.is_in_doubt(theirs) {
             (self.is_in_doubt, self.own, self.round_at) = (true, None, Ticks(0));
@@ -179,7 +181,7 @@ impl<M: StateMachine> Comparison<M> {
         }
         let is_ready = self.own.as_ref().is_some_and(|own| own.digest.get().is_some());
         if let Some(began) = self.began.take_if(|_| is_ready) {
-            self.round_at = self.round_at.max(now.plus(now.since(began).times(REST)));
+            self.round_at = self.round_at.max(now.plus(now.since(began).times(PAUSE_FACTOR)));
         }
         let digests = self.round.poll().unwrap_or_default();
         let judge = |(id, ours, theirs)| Some((id, self.judge(ours, theirs)?));
@@ -222,7 +224,7 @@ async fn compare(
     while !open.is_empty() && own.get() != Some(&None) && inquiries.now() < deadline {
         let leader = own.get().copied().flatten();
         let ask = |(id, at): (NodeId, SocketAddr)| {
-            (id, at, inquiries.probe(&[at], Probe::Digest { epoch, index, leader }, BRIEFLY))
+            (id, at, inquiries.probe(&[at], Probe::Digest { epoch, index, leader }, SHORT_TIMEOUT))
         };
         for (id, at, answer) in open.drain(..).map(ask).collect::<Vec<_>>() {
             match (answer.await, leader) {
@@ -235,13 +237,13 @@ async fn compare(
         }
         if !open.is_empty() {
             inquiries.sleep(pause).await;
-            pause = pause.times(2).min(BRIEFLY);
+            pause = pause.times(2).min(SHORT_TIMEOUT);
         }
     }
     compared
 }
 
 /// The next round waits at least this many times as long as the last digest took.
-const REST: u64 = 50;
+const PAUSE_FACTOR: u64 = 50;
 const FIRST_PAUSE: Ticks = Ticks(10_000);
 const LIMIT: Ticks = Ticks(60_000_000);

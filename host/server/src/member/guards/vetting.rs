@@ -11,9 +11,9 @@ use coracle::{MemberId, RoleName, StateMachine, Ticks};
 use log::warn;
 
 use crate::datagram::seal::FastChecksum;
-use crate::guards::name::{Called, Name};
+use crate::guards::name::{MachineName, Name};
 use crate::guards::probe::{Identity, Probe, Probed};
-use crate::inquiry::{BRIEFLY, Inquiries, Task};
+use crate::inquiry::{Inquiries, SHORT_TIMEOUT, Task};
 use crate::limits::MAX_NODES;
 use crate::platform::HostNode;
 
@@ -86,10 +86,9 @@ impl Vetting {
         let is_due = now >= stranger.ask_at && !stranger.name.is_running();
         if stranger.standing != Vetted::Accepted && is_due {
             stranger.address = address;
-            stranger.name =
-                Task::new(
-                    async move { inquiries.probe(&[address], Probe::Name, BRIEFLY).await.name() },
-                );
+            stranger.name = Task::new(async move {
+                inquiries.probe(&[address], Probe::Name, SHORT_TIMEOUT).await.name()
+            });
         }
         stranger.standing
     }
@@ -121,8 +120,8 @@ impl Vetting {
                     "node {} at {} is ignored: it runs {}, and this one {}",
                     stranger.member.id,
                     stranger.address,
-                    Called(theirs.as_deref()),
-                    Called(ours)
+                    MachineName(theirs.as_deref()),
+                    MachineName(ours)
                 );
             }
         }
@@ -137,17 +136,18 @@ pub async fn check_cluster(
     is_store: bool,
 ) -> Result<(), String> {
     let ours = ours.map(Name::as_str);
-    if let Probed::Answer(theirs) = inquiries.probe::<Identity>(servers, Probe::Name, BRIEFLY).await
+    if let Probed::Answer(theirs) =
+        inquiries.probe::<Identity>(servers, Probe::Name, SHORT_TIMEOUT).await
         && theirs.name.as_deref() == ours
     {
         let why = "only one of that cluster and this node runs coracle's store; nothing happened";
         return (theirs.is_store == is_store).ok_or_else(|| why.to_owned());
     }
-    match inquiries.probe(servers, Probe::Name, BRIEFLY).await.name() {
+    match inquiries.probe(servers, Probe::Name, SHORT_TIMEOUT).await.name() {
         Some(theirs) if theirs.as_deref() != ours => Err(format!(
             "that cluster runs {}, and this node {}; nothing happened",
-            Called(theirs.as_deref()),
-            Called(ours)
+            MachineName(theirs.as_deref()),
+            MachineName(ours)
         )),
         // Whichever side has a name checks again.
         Some(_) | None => Ok(()),

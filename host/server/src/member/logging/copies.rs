@@ -38,13 +38,13 @@ impl Copies {
             );
         }
         let least = usize::from(raft.status().least_copies);
-        let then = match copies < least {
+        let consequence = match copies < least {
             true => format!(
                 "it accepts no commands until another one is back, since {least} copies are required"
             ),
             false => format!("from now on new commands have {}, until it is back", some(copies)),
         };
-        warn!("Node {id} takes {} for gone: {then}", names(node, name, gone));
+        warn!("Node {id} takes {} for gone: {consequence}", names(node, name, gone));
     }
 }
 

@@ -19,14 +19,20 @@ pub struct FirstElection {
     /// Since when no majority has answered.
     since: Option<Ticks>,
     is_blank: bool,
-    is_told: bool,
+    is_logged: bool,
 }
 
 impl FirstElection {
     /// Creates the state for a node that has not run yet.
     pub fn new<M: StateMachine>(node: &HostNode<M>, timing: Timing) -> Self {
         let is_blank = node.raft().role() == RoleName::Blank;
-        Self { timeout: timing.election_min, started: None, since: None, is_blank, is_told: false }
+        Self {
+            timeout: timing.election_min,
+            started: None,
+            since: None,
+            is_blank,
+            is_logged: false,
+        }
     }
 
     /// Logs the candidacy once: after an election timeout without a majority, or before its victory.
@@ -44,7 +50,7 @@ impl FirstElection {
             (asks && is_first_candidate(&raft.status())).then(|| self.since.unwrap_or(now));
         let has_timed_out = self.since.is_some_and(|since| now.since(since) >= self.timeout);
         if (has_timed_out || raft.role() == RoleName::Leader)
-            && !mem::replace(&mut self.is_told, true)
+            && !mem::replace(&mut self.is_logged, true)
         {
             if now.since(started) < self.timeout {
                 info!(

@@ -8,8 +8,8 @@ use crate::platform::HostNode;
 /// The progress that was last logged.
 #[derive(Default)]
 pub struct Followers {
-    told: Vec<(NodeId, Index, Index)>,
-    look_at: Ticks,
+    logged: Vec<(NodeId, Index, Index)>,
+    check_at: Ticks,
 }
 
 impl Followers {
@@ -20,19 +20,19 @@ impl Followers {
             *self = Self::default();
             return;
         }
-        if now < self.look_at {
+        if now < self.check_at {
             return;
         }
-        self.look_at = now.plus(LOOK_INTERVAL);
+        self.check_at = now.plus(CHECK_INTERVAL);
         let own = raft.member().id;
         for peer in raft.peers() {
             let Some(progress) = peer.progress else { continue };
             let state = (peer.member.id, progress.matched, progress.next);
-            if self.told.contains(&state) {
+            if self.logged.contains(&state) {
                 continue;
             }
-            self.told.retain(|(id, ..)| *id != state.0);
-            self.told.push(state);
+            self.logged.retain(|(id, ..)| *id != state.0);
+            self.logged.push(state);
             let silence = std::time::Duration::from_micros(progress.silent_for.0).as_secs_f64();
             debug!(
                 "Node {own} leader state - Node {}: matched {}, next {}, last heard {silence:.2}s ago",
@@ -42,4 +42,4 @@ impl Followers {
     }
 }
 
-const LOOK_INTERVAL: Ticks = Ticks(1_000_000);
+const CHECK_INTERVAL: Ticks = Ticks(1_000_000);

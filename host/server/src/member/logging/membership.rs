@@ -17,7 +17,7 @@ pub struct Membership {
     is_behind: bool,
     /// Whether it was blank at the first update.
     began_blank: bool,
-    has_looked: bool,
+    has_updated: bool,
 }
 
 impl Membership {
@@ -45,8 +45,8 @@ impl Membership {
         let raft = node.raft();
         let configuration = raft.configuration();
         let id = raft.member().id;
-        if !self.has_looked {
-            self.has_looked = true;
+        if !self.has_updated {
+            self.has_updated = true;
             self.began_blank = raft.role() == RoleName::Blank;
         }
         let version = configuration.index;
@@ -68,15 +68,15 @@ impl Membership {
         version: Index,
         members: &[Member],
     ) -> Vec<(NodeId, String)> {
-        let mut told = Vec::new();
+        let mut logged = Vec::new();
         let is_first = self.members.is_empty();
         // A snapshot may bring a configuration from before this node was added.
         let is_newcomer = self.members.iter().all(|it| it.member != own);
         // A new node may catch up so quickly that it is already a voter.
-        let was_taken_in = is_newcomer && self.began_blank && version > Index(1);
+        let was_added = is_newcomer && self.began_blank && version > Index(1);
         for member in members {
             let is_own = member.member == own;
-            let is_promoted = is_own && was_taken_in && member.part == Part::Voter;
+            let is_promoted = is_own && was_added && member.part == Part::Voter;
             // Founders and earlier members are not logged.
             if is_first && (!is_own || member.part == Part::Voter && !is_promoted) {
                 continue;
@@ -84,14 +84,15 @@ impl Membership {
             let before = self.members.iter().find(|it| it.member == member.member);
             let before = before.map(|it| it.part).or(is_promoted.then_some(Part::Recruit));
             if is_own && is_newcomer && members.len() == 1 && !is_first {
-                told.push((own.id, "was recovered: it is the only voter of a new cluster".into()));
+                logged
+                    .push((own.id, "was recovered: it is the only voter of a new cluster".into()));
                 continue;
             }
             self.is_behind |= is_own && is_newcomer;
-            if let Some(what) = news(before, member.part) {
+            if let Some(what) = describe_change(before, member.part) {
                 let place = crate::addressing::place(&member.address);
                 let place = place.map_or_else(String::new, |it| format!(" at {it}"));
-                told.push((member.member.id, format!("{what}{place}")));
+                logged.push((member.member.id, format!("{what}{place}")));
             }
         }
         for gone in &self.members {
@@ -105,17 +106,17 @@ impl Membership {
             } else {
                 "is no longer a member".to_owned()
             };
-            told.push((id, what));
+            logged.push((id, what));
         }
         self.version = version;
         self.members.clear();
         self.members.extend(members.iter().copied());
-        told
+        logged
     }
 }
 
 /// Describes the change of a member's part.
-const fn news(before: Option<Part>, now: Part) -> Option<&'static str> {
+const fn describe_change(before: Option<Part>, now: Part) -> Option<&'static str> {
     match (before, now) {
         (None, Part::Learner) => Some("is a learner"),
         (None, Part::Recruit) => Some("is a learner, to be promoted when it has caught up"),
@@ -145,13 +146,13 @@ mod tests {
     }
 
     /// The lines that node 4, which started blank, logs for a sequence of configurations.
-    fn told(configurations: &[&[Member]]) -> (Vec<(NodeId, String)>, bool) {
+    fn logged(configurations: &[&[Member]]) -> (Vec<(NodeId, String)>, bool) {
         let mut membership = Membership { began_blank: true, ..Membership::default() };
         let own = member(4, Part::Learner).member;
-        let told = (160..)
+        let logged = (160..)
             .zip(configurations)
             .flat_map(|(version, members)| membership.follow(own, Index(version), members));
-        (told.collect(), membership.is_behind)
+        (logged.collect(), membership.is_behind)
     }
 
     #[test]
@@ -159,10 +160,10 @@ mod tests {
         let founders = [1, 2, 3].map(|id| member(id, Part::Voter));
         for part in [Part::Learner, Part::Recruit, Part::Voter] {
             let with_us = [&founders[..], &[member(4, part)]].concat();
-            let (told_at_once, is_behind) = told(&[&with_us]);
-            assert_eq!(told_at_once.len(), 1, "{told_at_once:?}");
+            let (logged_at_once, is_behind) = logged(&[&with_us]);
+            assert_eq!(logged_at_once.len(), 1, "{logged_at_once:?}");
             assert!(is_behind);
-            assert_eq!(told(&[&founders, &with_us]), (told_at_once, true));
+            assert_eq!(logged(&[&founders, &with_us]), (logged_at_once, true));
         }
     }
 
@@ -172,16 +173,16 @@ mod tests {
         let mut again = member(3, Part::Voter);
         again.member.incarnation = Incarnation(8);
         let both = [&founders[..], &[Member { part: Part::Recruit, ..again }]].concat();
-        let (told, _) =
-            told(&[&founders, &both, &[founders[0], founders[1], again], &founders[..2]]);
-        let told: Vec<String> = told.iter().map(|(id, what)| format!("{id} {what}")).collect();
+        let (logged, _) =
+            logged(&[&founders, &both, &[founders[0], founders[1], again], &founders[..2]]);
+        let logged: Vec<String> = logged.iter().map(|(id, what)| format!("{id} {what}")).collect();
         let expected = [
             "3 is a learner, to be promoted when it has caught up",
             "3 has caught up and is promoted: it is a voter",
             "3 has replaced its earlier incarnation 0000000000000007",
             "3 is no longer a member",
         ];
-        assert_eq!(told, expected);
+        assert_eq!(logged, expected);
     }
 
     #[test]
@@ -194,7 +195,10 @@ mod tests {
             Part::Outgoing,
             Part::Demoted,
         ];
-        assert!(parts.iter().all(|part| news(Some(*part), *part).is_none()));
-        assert!(news(Some(Part::Recruit), Part::Voter).is_some_and(|it| it.contains("caught up")));
+        assert!(parts.iter().all(|part| describe_change(Some(*part), *part).is_none()));
+        assert!(
+            describe_change(Some(Part::Recruit), Part::Voter)
+                .is_some_and(|it| it.contains("caught up"))
+        );
     }
 }

@@ -24,7 +24,7 @@ pub struct Messages {
 
 impl Messages {
     /// Logs a datagram to or from another member.
-    pub fn tell<M: StateMachine>(
+    pub fn log<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
         (way, other): (Way, NodeId),
@@ -52,7 +52,7 @@ impl Messages {
     /// Logs the number of omitted messages once their second is over.
     pub fn update(&mut self, own: NodeId, now: Ticks) {
         for topic in &mut self.topics {
-            if let Some((count, span)) = topic.left_out(now) {
+            if let Some((count, span)) = topic.omitted(now) {
                 let (way, other, kind) = topic.subject;
                 let (direction, kind) = (direction(way, other), kind.name());
                 debug!("Node {own} {direction}: {count} more of kind {kind} in {span:.1} s");
@@ -103,8 +103,8 @@ fn refusal<M: StateMachine>(
         && matches!(answer, Message::VoteReply(_))
         && let Some(vote) = vote
     {
-        let whom = if vote == own { "itself".to_owned() } else { format!("node {vote}") };
-        format!(", since it has voted for {whom}")
+        let voted_for = if vote == own { "itself".to_owned() } else { format!("node {vote}") };
+        format!(", since it has voted for {voted_for}")
     } else if reply.term == reply.asked {
         format!(", since the term is {} already", reply.term)
     } else {
@@ -143,7 +143,7 @@ impl Topic {
     }
 
     /// The number of omitted messages and the seconds that they span, once that is due.
-    fn left_out(&mut self, now: Ticks) -> Option<(u32, f64)> {
+    fn omitted(&mut self, now: Ticks) -> Option<(u32, f64)> {
         let span = now.since(self.began);
         if self.skipped == 0 || span < SECOND {
             return None;
@@ -165,15 +165,15 @@ mod tests {
     #[test]
     fn a_busy_node_tells_some_messages_and_counts_the_others() {
         let mut topic = Topic::new((Way::Out, NodeId(2), Kind::Append));
-        let (mut told, mut left_out) = (0, 0);
+        let (mut logged, mut omitted) = (0, 0);
         // A different message arrives each millisecond.
         for at in 0..3000 {
             let now = Ticks(at * 1000);
-            left_out += topic.left_out(now).map_or(0, |(count, _)| count);
-            told += u32::from(topic.line(now, || at.to_string()).is_some());
+            omitted += topic.omitted(now).map_or(0, |(count, _)| count);
+            logged += u32::from(topic.line(now, || at.to_string()).is_some());
         }
-        left_out += topic.left_out(Ticks(3_000_000)).map_or(0, |(count, _)| count);
-        assert_eq!((told, told + left_out), (3 * MAX_LINES, 3000));
-        assert_eq!(topic.left_out(Ticks(9_000_000)), None, "once");
+        omitted += topic.omitted(Ticks(3_000_000)).map_or(0, |(count, _)| count);
+        assert_eq!((logged, logged + omitted), (3 * MAX_LINES, 3000));
+        assert_eq!(topic.omitted(Ticks(9_000_000)), None, "once");
     }
 }

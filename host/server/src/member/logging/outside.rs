@@ -20,7 +20,7 @@ pub struct Outside {
     /// The number of answers from unexpected ids that was last logged.
     other_ids: u32,
     /// Whether a node without storage has logged how a majority can form a cluster.
-    storing_told: bool,
+    is_storing_logged: bool,
     /// Whether only an operator adds it.
     waits: bool,
 }
@@ -49,7 +49,7 @@ impl Outside {
     pub fn remind<M: StateMachine>(&mut self, node: &HostNode<M>, roster: &Roster, now: Ticks) {
         if self.remind_at.is_some_and(|at| at <= now) {
             self.remind_at = Some(now.plus(REMIND_INTERVAL));
-            self.tell(node, roster, now);
+            self.log_waiting(node, roster, now);
             self.met.clear();
             self.meet(node);
         }
@@ -69,7 +69,7 @@ impl Outside {
     }
 
     /// Logs what a node outside any cluster is waiting for.
-    fn tell<M: StateMachine>(&mut self, node: &HostNode<M>, roster: &Roster, now: Ticks) {
+    fn log_waiting<M: StateMachine>(&mut self, node: &HostNode<M>, roster: &Roster, now: Ticks) {
         let raft = node.raft();
         if self.waits && raft.is_unlisted() && raft.role() != RoleName::Blank {
             return warn!(
@@ -119,8 +119,9 @@ impl Outside {
             if are_others {
                 warn!("{OTHER_IDS}");
             }
-            tell_missing(node, &missing.join(" "));
-            if !node.storage().is_durable() && !std::mem::replace(&mut self.storing_told, true) {
+            log_missing(node, &missing.join(" "));
+            if !node.storage().is_durable() && !std::mem::replace(&mut self.is_storing_logged, true)
+            {
                 warn!("{STORING}");
             }
             return;
@@ -152,7 +153,7 @@ fn is_unnamed<M: StateMachine>(node: &HostNode<M>) -> bool {
 }
 
 /// Logs the peers that a blank node has not heard, and what happens once they answer.
-fn tell_missing<M: StateMachine>(node: &HostNode<M>, missing: &str) {
+fn log_missing<M: StateMachine>(node: &HostNode<M>, missing: &str) {
     if node.raft().is_first_start() {
         warn!(
             "waiting for {missing}: the cluster forms when a majority of all nodes is running, each in \

@@ -6,14 +6,14 @@ use coracle::Ticks;
 #[derive(Default)]
 pub struct Repeated {
     last: String,
-    told: Ticks,
+    logged_at: Ticks,
     count: u32,
 }
 
 impl Repeated {
     /// The line to log, if any: new text at once, and repeated text after a while, with a count.
     pub fn line(&mut self, text: String, now: Ticks) -> Option<String> {
-        let span = now.since(self.told);
+        let span = now.since(self.logged_at);
         let is_same = text == self.last;
         if is_same && span < INTERVAL {
             self.count = self.count.saturating_add(1);
@@ -25,7 +25,7 @@ impl Repeated {
         } else {
             text.clone()
         };
-        *self = Self { last: text, told: now, count: 0 };
+        *self = Self { last: text, logged_at: now, count: 0 };
         Some(line)
     }
 }

@@ -24,7 +24,7 @@ struct Search {
     /// The nodes that answered the current round of requests, and the previous one.
     answering: Vec<NodeId>,
     answered: Vec<NodeId>,
-    told: Option<Ticks>,
+    warned_at: Option<Ticks>,
 }
 
 impl Silence {
@@ -37,7 +37,7 @@ impl Silence {
         let raft = node.raft();
         let id = raft.member().id;
         if let Some(leader) = raft.leader() {
-            let search = self.search.take().filter(|search| search.told.is_some());
+            let search = self.search.take().filter(|search| search.warned_at.is_some());
             match search.map(|search| search.term == raft.term()) {
                 Some(true) => warn!(
                     "Node {id} can serve again: node {leader} has been the leader throughout. Was a link cut, or do the \
@@ -54,7 +54,7 @@ impl Silence {
         // These conditions have messages of their own.
         let is_lost = matches!(raft.condition(), Condition::Hopeless | Condition::Halted);
         if !is_lost && search.is_due(now) {
-            search.told = Some(now);
+            search.warned_at = Some(now);
             let span = std::time::Duration::from_micros(now.since(search.since).0).as_secs_f64();
             let why = reason(id, raft.configuration(), &search.answered, name);
             warn!("Node {id} has had no leader for {span:.1} s: {why}");
@@ -65,7 +65,15 @@ impl Silence {
 impl Search {
     fn new(since: Ticks, round: u32, term: Term) -> Self {
         let nodes = || Vec::with_capacity(MAX_NODES);
-        Self { since, term, began: round, round, answering: nodes(), answered: nodes(), told: None }
+        Self {
+            since,
+            term,
+            began: round,
+            round,
+            answering: nodes(),
+            answered: nodes(),
+            warned_at: None,
+        }
     }
 
     /// Records the nodes that have answered this round.
@@ -79,8 +87,8 @@ impl Search {
     }
 
     fn is_due(&self, now: Ticks) -> bool {
-        self.told.map_or(self.round.saturating_sub(self.began) >= ROUNDS, |told| {
-            now.since(told) >= REPEAT_INTERVAL
+        self.warned_at.map_or(self.round.saturating_sub(self.began) >= ROUNDS, |warned_at| {
+            now.since(warned_at) >= REPEAT_INTERVAL
         })
     }
 }
@@ -149,7 +157,7 @@ mod tests {
         search.note(11, [].into_iter());
         assert!(search.is_due(Ticks(1)));
         assert_eq!(search.answered, [NodeId(10)]);
-        search.told = Some(Ticks(1));
+        search.warned_at = Some(Ticks(1));
         assert!(!search.is_due(REPEAT_INTERVAL));
         assert!(search.is_due(REPEAT_INTERVAL.plus(Ticks(1))));
     }

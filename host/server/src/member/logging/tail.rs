@@ -42,13 +42,13 @@ impl Tail {
             let replaced = self.replaced(last, term_at);
             if let Some(replaced) = &replaced {
                 let by = term_at(replaced.first.index).unwrap_or(last.term);
-                tell_replaced(raft.member().id, replaced, (by, raft.leader()));
+                log_replaced(raft.member().id, replaced, (by, raft.leader()));
                 self.cut(replaced.first.index);
             }
             let first = self.last.index.max(raft.base().index).next();
             self.extend((first, last), term_at);
             if log_enabled!(Level::Debug) {
-                tell_appended(node, (first, last.index), describe);
+                log_appended(node, (first, last.index), describe);
             }
         }
         self.commit = raft.commit();
@@ -105,7 +105,7 @@ impl Tail {
     }
 }
 
-fn tell_replaced(own: NodeId, replaced: &Replaced, (by, leader): (Term, Option<NodeId>)) {
+fn log_replaced(own: NodeId, replaced: &Replaced, (by, leader): (Term, Option<NodeId>)) {
     let Replaced { first, last } = replaced;
     let (entries, new) = if first.index == last.index {
         (format!("entry at index {}", first.index), "that")
@@ -117,14 +117,14 @@ fn tell_replaced(own: NodeId, replaced: &Replaced, (by, leader): (Term, Option<N
     } else {
         format!("terms {} to {}", first.term, last.term)
     };
-    let whose =
+    let from_leader =
         leader.map_or_else(String::new, |leader| format!(" from the leader, Node {leader}"));
     info!(
-        "Node {own} replaces the uncommitted {entries} of {terms} with {new} of term {by}{whose}"
+        "Node {own} replaces the uncommitted {entries} of {terms} with {new} of term {by}{from_leader}"
     );
 }
 
-fn tell_appended<M: StateMachine>(
+fn log_appended<M: StateMachine>(
     node: &HostNode<M>,
     (first, last): (Index, Index),
     describe: Describe,

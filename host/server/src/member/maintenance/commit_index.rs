@@ -11,8 +11,8 @@ use crate::platform::HostNode;
 pub struct CommitIndex {
     heartbeat: Ticks,
     unstored: Option<Unstored>,
-    /// When all earlier writes will have been paid for, at one per `INTERVAL`.
-    paid_at: Ticks,
+    /// When the rate limit of one write per `INTERVAL` has recovered from all earlier writes.
+    refilled_at: Ticks,
     deadline: Option<Ticks>,
 }
 
@@ -25,7 +25,7 @@ struct Unstored {
 
 impl CommitIndex {
     pub const fn new(heartbeat: Ticks) -> Self {
-        Self { heartbeat, unstored: None, paid_at: Ticks(0), deadline: None }
+        Self { heartbeat, unstored: None, refilled_at: Ticks(0), deadline: None }
     }
 
     pub fn update<M: StateMachine>(&mut self, node: &mut HostNode<M>, now: Ticks) {
@@ -45,12 +45,14 @@ impl CommitIndex {
         if write_time.times(2) <= self.heartbeat {
             wanted = wanted.min(unstored.since.plus(INTERVAL));
         }
-        let due = wanted.max(self.paid_at.since(INTERVAL.times(BURST - 1)));
+        let due = wanted.max(self.refilled_at.since(INTERVAL.times(BURST - 1)));
         self.deadline = Some(due);
         if due <= now {
             node.store_commit();
-            *self =
-                Self { paid_at: self.paid_at.max(now).plus(INTERVAL), ..Self::new(self.heartbeat) };
+            *self = Self {
+                refilled_at: self.refilled_at.max(now).plus(INTERVAL),
+                ..Self::new(self.heartbeat)
+            };
         }
     }
 

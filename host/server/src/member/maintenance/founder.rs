@@ -118,8 +118,8 @@ async fn check(
     if !listing.is_confirmed(theirs) {
         return None;
     }
-    let namesakes = listing.list.members.iter().filter(|it| it.member.id == member.id);
-    for at in namesakes.filter_map(|it| place(&it.address)) {
+    let same_id = listing.list.members.iter().filter(|it| it.member.id == member.id);
+    for at in same_id.filter_map(|it| place(&it.address)) {
         // A machine may have several addresses.
         let is_here = Some(at) == own
             || inquiries.status_at(at, ANSWER_LIMIT).await.is_some_and(|it| it.member == member);

@@ -46,10 +46,10 @@ impl FullDisk {
             return;
         }
         let voters = || contacts.others(node, |it| it.part == Part::Voter);
-        let Some(told) = self.survey.poll(now, voters) else { return };
-        let is_incomplete = told.len() < voters().len();
+        let Some(answers) = self.survey.poll(now, voters) else { return };
+        let is_incomplete = answers.len() < voters().len();
         let epoch = raft.hard_state().epoch;
-        let mut others: Vec<&Status> = told.values().filter(|it| it.epoch == epoch).collect();
+        let mut others: Vec<&Status> = answers.values().filter(|it| it.epoch == epoch).collect();
         others.sort_by_key(|it| (raft.has_failed_to_succeed(it.member.id), it.never_leads));
         let id = raft.member().id;
         let mut able =

@@ -34,7 +34,7 @@ pub struct Joining {
     names: String,
     is_voter: bool,
     /// Whether it will be the only voter without a directory.
-    forgets_alone: bool,
+    is_only_volatile_voter: bool,
     /// The incarnation whose request was granted.
     admitted: Option<MemberId>,
     /// The incarnation whose request is open. A directory records it.
@@ -64,7 +64,7 @@ impl Joining {
         let mut joining = Self {
             names: String::new(),
             is_voter: false,
-            forgets_alone: false,
+            is_only_volatile_voter: false,
             admitted: None,
             recorded: None,
             survey: Task::NONE,
@@ -128,7 +128,7 @@ impl Joining {
         Ok(())
     }
 
-    /// Takes the news that a committed list names this member.
+    /// Records that a committed list names this member.
     pub fn on_listed(&mut self) {
         self.admitted = self.recorded.or(self.admitted);
         self.confirmation = Task::NONE;
@@ -207,7 +207,7 @@ impl Joining {
             let change = Change::Add { member, sizes, address: encode(own), is_voter };
             // Only a cluster that stores its state accepts a voter that it was not formed with.
             let is_new = list.members.iter().all(|it| it.member.id != id);
-            self.forgets_alone = is_voter && is_new && !node.storage().is_durable();
+            self.is_only_volatile_voter = is_voter && is_new && !node.storage().is_durable();
             (self.servers, self.confirmation) = (servers.clone(), Task::NONE);
             let inquiries = inquiries.clone();
             self.request = Task::new(async move {
@@ -236,7 +236,7 @@ impl Joining {
             self.warn_if_forgetful(id);
         }
         match outcome {
-            // A member was only refused what it has already.
+            // The refusal does not matter if the node is a member already.
             Some(Err(why)) if raft.applied_configuration().find(member).is_none() => {
                 Err(failed(ErrorKind::Other, &change_error(why)))
             }
@@ -245,7 +245,7 @@ impl Joining {
     }
 
     fn warn_if_forgetful(&self, id: NodeId) {
-        if self.forgets_alone {
+        if self.is_only_volatile_voter {
             warn!(
                 "node {id} gets a vote but stores nothing, unlike the other nodes: after a restart \
                  its vote is missing until it has joined again; start it with a data directory"

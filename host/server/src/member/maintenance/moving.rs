@@ -32,14 +32,14 @@ pub struct Moving {
     /// How the others reach this member, if that is known.
     address: Option<SocketAddr>,
     /// Whether an operator states where it is, and may know better than this machine.
-    is_placed: bool,
+    is_configured: bool,
     /// The last address that the log stated and this machine had.
-    was_here: Option<SocketAddr>,
-    /// The last configuration that `was_here` was checked against.
+    last_own_address: Option<SocketAddr>,
+    /// The last configuration that `last_own_address` was checked against.
     checked: Index,
     /// Looks up again the name that it advertises.
     names: Names,
-    look_at: Ticks,
+    check_at: Ticks,
     look_up_at: Ticks,
     /// The request to record an address.
     report: Task<()>,
@@ -58,15 +58,15 @@ impl Moving {
     ) -> io::Result<Self> {
         let (own, address) = settings.own_address(roster, network)?;
         Ok(Self {
-            is_placed: own.is_found_out() && matches!(settings.joining, Joining::Waits),
+            is_configured: own.needs_discovery() && matches!(settings.joining, Joining::Waits),
             own,
             id: roster.id,
             inquiries: inquiries.clone(),
             address,
-            was_here: None,
+            last_own_address: None,
             checked: Index::ZERO,
             names: Names::new(roster.listen, inquiries.clone()),
-            look_at: Ticks(0),
+            check_at: Ticks(0),
             look_up_at: LOOK_UP_INTERVAL,
             report: Task::NONE,
         })
@@ -90,7 +90,7 @@ impl Moving {
     /// Records the address of the member's new socket, and has the configuration checked at once.
     pub const fn on_rebound(&mut self, listen: SocketAddr) {
         self.own.on_rebound(listen);
-        self.look_at = Ticks(0);
+        self.check_at = Ticks(0);
         self.look_up_at = Ticks(0);
     }
 
@@ -112,10 +112,10 @@ impl Moving {
         network: &dyn Network,
         now: Ticks,
     ) -> Option<Vec<(NodeId, SocketAddr)>> {
-        self.note_placement(node, network);
+        self.check_configured_address(node, network);
         let mut has_moved = false;
-        if now >= self.look_at {
-            self.look_at = now.plus(INTERVAL);
+        if now >= self.check_at {
+            self.check_at = now.plus(INTERVAL);
             self.look_up(now);
             if let Some((named, address)) = self.outdated(node, contacts, network, now)
                 && !self.report.is_running()
@@ -135,15 +135,19 @@ impl Moving {
     }
 
     /// Checks an operator's address as soon as it is listed, so that even an early move is noticed.
-    fn note_placement<M: StateMachine>(&mut self, node: &HostNode<M>, network: &dyn Network) {
+    fn check_configured_address<M: StateMachine>(
+        &mut self,
+        node: &HostNode<M>,
+        network: &dyn Network,
+    ) {
         let configuration = node.raft().configuration();
-        if self.is_placed
+        if self.is_configured
             && std::mem::replace(&mut self.checked, configuration.index) != configuration.index
             && let Some(stated) =
                 configuration.find(node.raft().member()).and_then(|it| place(&it.address))
-            && self.own.is_still(stated, network)
+            && self.own.is_still_valid(stated, network)
         {
-            self.was_here = Some(stated);
+            self.last_own_address = Some(stated);
         }
     }
 
@@ -162,14 +166,17 @@ impl Moving {
         let mut others = listing.list.places();
         // A founder that listens on all interfaces is listed without an address at first.
         let unplaced = listing.list.members.iter().filter(|it| it.address == Address::EMPTY);
-        others.extend(unplaced.filter_map(|it| Some((it.member.id, contacts.told(it.member.id)?))));
+        others.extend(
+            unplaced
+                .filter_map(|it| Some((it.member.id, contacts.resolved_address(it.member.id)?))),
+        );
         others.retain(|(id, _)| *id != self.id);
         let Some(named) = listing.list.find(node.raft().member()) else { return Vec::new() };
         if !named.is_witness() {
             let has_moved = self.address.is_some_and(|own| encode(own) != named.address);
             return if has_moved { others } else { Vec::new() };
         }
-        if self.is_placed {
+        if self.is_configured {
             return Vec::new();
         }
         let own = self.toward(others.iter().map(|(_, at)| *at), network);
@@ -207,9 +214,9 @@ impl Moving {
             Some((*named, own))
         } else if raft.role() == RoleName::Leader {
             // Other machines cannot use an address of the loopback interface.
-            let is_near = self.address.is_some_and(|own| own.ip().is_loopback());
+            let is_local = self.address.is_some_and(|own| own.ip().is_loopback());
             let heard =
-                |id| contacts.heard_at(id, now).filter(|it| is_near || !it.ip().is_loopback());
+                |id| contacts.heard_at(id, now).filter(|it| is_local || !it.ip().is_loopback());
             let mut heard = others().filter_map(|other| Some((*other, heard(other.member.id)?)));
             heard.find(|(other, address)| other.address != encode(*address))
         } else {
@@ -234,12 +241,12 @@ impl Moving {
         contacts: &Contacts,
         network: &dyn Network,
     ) -> Option<SocketAddr> {
-        if let Some(stated) = stated.filter(|_| self.own.is_found_out()) {
-            if self.own.is_still(stated, network) {
-                self.was_here = Some(stated);
+        if let Some(stated) = stated.filter(|_| self.own.needs_discovery()) {
+            if self.own.is_still_valid(stated, network) {
+                self.last_own_address = Some(stated);
                 return Some(stated);
             }
-            if self.is_placed && self.was_here != Some(stated) {
+            if self.is_configured && self.last_own_address != Some(stated) {
                 return Some(stated);
             }
         }
@@ -295,7 +302,7 @@ pub fn hello<M: StateMachine>(node: &HostNode<M>, id: NodeId, buffer: &mut [u8])
 }
 
 const ANSWER_LIMIT: Ticks = Ticks(2_000_000);
-/// There is no hurry: the others hear it where it is.
+/// A long interval suffices, since the others learn the address from its datagrams.
 const INTERVAL: Ticks = Ticks(2_000_000);
 /// How often the name that it advertises is looked up.
 const LOOK_UP_INTERVAL: Ticks = Ticks(30_000_000);

@@ -65,8 +65,8 @@ impl OtherCluster {
         }
     }
 
-    /// Looks at a datagram that the node has dropped. Returns the receiver and the length of an answer in
-    /// `buffer`, if one is due.
+    /// Inspects a datagram that the node has dropped. Returns the receiver and the length of an
+    /// answer in `buffer`, if one is due.
     #[cold]
     pub fn on_dropped<M: StateMachine>(
         &mut self,
@@ -98,7 +98,7 @@ impl OtherCluster {
             return None;
         }
         self.answer_at = now.plus(self.heartbeat);
-        // Nobody has asked, so no question has this nonce.
+        // The answer is unsolicited, so no request has this nonce.
         let standing = Standing::In { epoch, hopeless: false, leader: raft.leader() };
         let reply =
             HelloReply { nonce: Nonce(0), standing, sizes: raft.sizes(), address: Address::EMPTY };
@@ -180,7 +180,8 @@ impl OtherCluster {
             member.id
         );
         let inquiries = self.inquiries.clone();
-        self.outcome = Task::new(ask_back(inquiries, address, member, raft.sizes(), Some(own)));
+        self.outcome =
+            Task::new(ask_to_rejoin(inquiries, address, member, raft.sizes(), Some(own)));
     }
 
     fn start_rejoining<M: StateMachine>(
@@ -206,7 +207,8 @@ impl OtherCluster {
             member.id
         );
         let (own, sizes) = (moving.toward(std::iter::once(address), network), raft.sizes());
-        self.outcome = Task::new(ask_back(self.inquiries.clone(), address, member, sizes, own));
+        self.outcome =
+            Task::new(ask_to_rejoin(self.inquiries.clone(), address, member, sizes, own));
     }
 }
 
@@ -216,7 +218,7 @@ pub fn is_foreign(ours: Epoch, theirs: Epoch) -> bool {
 }
 
 /// Asks for this incarnation to take the place of its predecessor, with the same part.
-async fn ask_back(
+async fn ask_to_rejoin(
     inquiries: Inquiries,
     leader: SocketAddr,
     member: MemberId,

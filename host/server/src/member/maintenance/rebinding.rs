@@ -14,14 +14,14 @@ use crate::member::contacts::Names;
 /// The lookups of the member's own name.
 pub struct Rebinding {
     names: Names,
-    look_at: Ticks,
+    check_at: Ticks,
     /// The last address that could not be bound, which has been logged.
     refused: Option<SocketAddr>,
 }
 
 impl Rebinding {
     pub fn new(roster: &Roster, inquiries: Inquiries) -> Self {
-        Self { names: Names::new(roster.listen, inquiries), look_at: INTERVAL, refused: None }
+        Self { names: Names::new(roster.listen, inquiries), check_at: INTERVAL, refused: None }
     }
 
     /// Looks the name up while the member may be unreachable. A healthy one asks no name server.
@@ -32,8 +32,8 @@ impl Rebinding {
         network: &dyn Network,
         now: Ticks,
     ) {
-        let Some(name) = roster.own_name.as_ref().filter(|_| now >= self.look_at) else { return };
-        self.look_at = now.plus(INTERVAL);
+        let Some(name) = roster.own_name.as_ref().filter(|_| now >= self.check_at) else { return };
+        self.check_at = now.plus(INTERVAL);
         // A sole voter goes on leading without its address.
         if !has_leader || !network.has_address(roster.listen.ip()) {
             self.names.ask(roster.id, name, Some(roster.listen));

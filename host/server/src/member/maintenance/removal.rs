@@ -32,7 +32,7 @@ pub struct Removal {
 /// What the other members say.
 pub struct Finding {
     pub listing: Listing,
-    /// Whether the list is the last word on who is a member.
+    /// Whether the list is authoritative.
     pub is_confirmed: bool,
 }
 
@@ -53,10 +53,10 @@ impl Removal {
     ) -> Option<Finding> {
         let raft = node.raft();
         // A witness never learns from its leader that it was added, and a server only with the log.
-        let is_unsure = raft.leader().is_none()
+        let is_membership_unknown = raft.leader().is_none()
             || self.waits && raft.is_unlisted()
             || joining.is_unanswered(node);
-        if !is_unsure || joining.is_outside(node) {
+        if !is_membership_unknown || joining.is_outside(node) {
             (self.ask_at, self.check) = (None, Task::NONE);
             return None;
         }
@@ -103,14 +103,14 @@ impl Removal {
                 listed = inquiries.find_list(&others, ANSWER_LIMIT, |it| it.epoch == epoch).await?;
             }
             let listing = Listing::follow(listed, &[], &others, &inquiries, ANSWER_LIMIT).await;
-            Some(Finding { is_confirmed: is_last_word(&listing, epoch, version), listing })
+            Some(Finding { is_confirmed: is_authoritative(&listing, epoch, version), listing })
         });
     }
 }
 
 /// Whether the leader has committed this list, and a majority of its voters follows the leader, so
 /// that no other one can have changed it. It may be the very `version` that this node applied last.
-fn is_last_word(listing: &Listing, epoch: Epoch, version: Index) -> bool {
+fn is_authoritative(listing: &Listing, epoch: Epoch, version: Index) -> bool {
     listing.list.is_settled() && listing.list.version >= version && listing.is_confirmed(epoch)
 }
 
@@ -147,10 +147,10 @@ mod tests {
         let members = [1, 2, 3].map(member).to_vec();
         let list = MemberList { version: Index(9), is_committed: true, members };
         let (epoch, term, leader) = (Epoch(7), Term(4), Some(NodeId(1)));
-        let told = [1, 2, 3]
+        let statuses = [1, 2, 3]
             .map(|it| (NodeId(it), Status { member: id(it), epoch, term, leader, ..status() }));
         let mut listing = Listing::new(list);
-        (listing.is_current, listing.told) = (true, told.into());
+        (listing.is_current, listing.statuses) = (true, statuses.into());
         listing
     }
 
@@ -159,19 +159,21 @@ mod tests {
         let counts = |change: fn(&mut Listing)| {
             let mut listing = listing();
             change(&mut listing);
-            is_last_word(&listing, Epoch(7), Index(9))
+            is_authoritative(&listing, Epoch(7), Index(9))
         };
         assert!(counts(|_| {}));
-        assert!(counts(|listing| listing.told.retain(|id, _| *id != NodeId(3))));
-        assert!(!is_last_word(&listing(), Epoch(8), Index(9)));
+        assert!(counts(|listing| listing.statuses.retain(|id, _| *id != NodeId(3))));
+        assert!(!is_authoritative(&listing(), Epoch(8), Index(9)));
         let stale: [fn(&mut Listing); 7] = [
             |listing| listing.list.version = Index(8),
             |listing| listing.is_current = false,
             |listing| listing.list.is_committed = false,
             |listing| listing.list.members[2].part = Part::Outgoing,
-            |listing| listing.told.retain(|id, _| *id == NodeId(1)),
-            |listing| listing.told.values_mut().skip(1).for_each(|status| status.term = Term(3)),
-            |listing| listing.told.values_mut().for_each(|status| status.leader = None),
+            |listing| listing.statuses.retain(|id, _| *id == NodeId(1)),
+            |listing| {
+                listing.statuses.values_mut().skip(1).for_each(|status| status.term = Term(3));
+            },
+            |listing| listing.statuses.values_mut().for_each(|status| status.leader = None),
         ];
         for (number, change) in stale.into_iter().enumerate() {
             assert!(!counts(change), "number {number}");

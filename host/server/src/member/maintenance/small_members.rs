@@ -6,12 +6,12 @@ use coracle::internal::{MIN_SESSIONS, NodeInternals};
 use coracle::{FixedMemory, Member, MemberId, SmallMembers, StateMachine, TableLimits, Ticks};
 use log::info;
 
-use crate::inquiry::{BRIEFLY, Inquiries, Statuses, Task};
+use crate::inquiry::{Inquiries, SHORT_TIMEOUT, Statuses, Task};
 use crate::member::contacts::Contacts;
 use crate::platform::HostNode;
 
 /// Asks the members that may be small for their limits, and passes those on to the node.
-pub struct Fitting {
+pub struct SmallMemberLimits {
     inquiries: Inquiries,
     /// The limits of this node's options.
     tables: TableLimits,
@@ -35,7 +35,7 @@ enum Limits {
     },
 }
 
-impl Fitting {
+impl SmallMemberLimits {
     pub const fn new(tables: TableLimits, inquiries: Inquiries) -> Self {
         Self { inquiries, tables, members: Vec::new(), ask_at: Ticks(0), statuses: Task::NONE }
     }
@@ -62,7 +62,7 @@ impl Fitting {
         }
     }
 
-    /// Asks small members again and again, because new firmware may have other limits.
+    /// Asks small members periodically, because new firmware may have other limits.
     fn ask<M: StateMachine>(&mut self, node: &HostNode<M>, contacts: &Contacts, now: Ticks) {
         if now < self.ask_at || self.statuses.is_running() {
             return;
@@ -74,7 +74,8 @@ impl Fitting {
                 .any(|(known, limits)| *known == it.member && *limits != Limits::None)
         };
         let (asked, inquiries) = (contacts.others(node, is_open), self.inquiries.clone());
-        self.statuses = Task::new(async move { inquiries.statuses_of(&asked, BRIEFLY).await });
+        self.statuses =
+            Task::new(async move { inquiries.statuses_of(&asked, SHORT_TIMEOUT).await });
         for (_, limits) in self.members.iter_mut().filter(|(_, it)| *it == Limits::Unasked) {
             *limits = Limits::Asked;
         }

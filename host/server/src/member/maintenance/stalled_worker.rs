@@ -53,10 +53,12 @@ impl StalledWorker {
         self.lacks_export &= node.machine().offload().imports_snapshots()
             && node.raft().is_snapshot_needed_by_follower()
             && !node.raft().is_transfer_advancing();
-        let is_unwell = is_unwell(node.machine().offload().database_alarms());
-        let is_unfit =
-            is_stalled || is_unwell || node.machine().offload().is_importing() || self.lacks_export;
-        if node.raft().role() != RoleName::Leader || !is_unfit {
+        let is_unhealthy = is_unhealthy(node.machine().offload().database_alarms());
+        let should_hand_over = is_stalled
+            || is_unhealthy
+            || node.machine().offload().is_importing()
+            || self.lacks_export;
+        if node.raft().role() != RoleName::Leader || !should_hand_over {
             self.survey.cancel();
             return;
         }
@@ -68,7 +70,7 @@ impl StalledWorker {
             (last, "which has applied more commands")
         } else if self.lacks_export {
             (Index::ZERO, "which may be able to export its database")
-        } else if is_unwell {
+        } else if is_unhealthy {
             (raft.applied(), "since its own database is damaged or short of space")
         } else {
             (raft.applied(), "since it is importing a snapshot")
@@ -77,11 +79,11 @@ impl StalledWorker {
             status.epoch == raft.hard_state().epoch
                 && status.applied >= needed
                 && status.condition == Condition::Ready
-                && !self::is_unwell(status.database)
+                && !self::is_unhealthy(status.database)
         };
         let mut ahead: Vec<_> = statuses.values().filter(is_ahead).collect();
         if self.lacks_export {
-            // In a circle, so that every voter gets to try.
+            // Round-robin, so that every voter gets to try.
             ahead.sort_by_key(|status| (status.member.id < id, status.member.id));
         } else {
             ahead.sort_by_key(|status| std::cmp::Reverse(status.applied));
@@ -95,7 +97,7 @@ impl StalledWorker {
     }
 }
 
-const fn is_unwell(database: DatabaseAlarms) -> bool {
+const fn is_unhealthy(database: DatabaseAlarms) -> bool {
     database.is_damaged || database.is_space_short
 }
 

@@ -16,7 +16,7 @@ use crate::addressing::roster::Roster;
 use crate::addressing::{place, server_names};
 use crate::guards::probe::{Probe, Probed};
 use crate::guards::standing::{Stage, Standing};
-use crate::inquiry::{BRIEFLY, Inquiries, Listed, Task};
+use crate::inquiry::{Inquiries, Listed, SHORT_TIMEOUT, Task};
 use crate::limits::MAX_NODES;
 use crate::lineage::{Lineage, NOTE, RENEWED, Superseded, milliseconds};
 use crate::member::contacts::Contacts;
@@ -35,7 +35,7 @@ pub struct Succession {
     /// Its epoch is zero while the node is blank, or has no directory.
     lineage: Lineage,
     /// The rounds that are left in which to learn the ancestors from the other members.
-    lessons: u8,
+    ancestor_rounds: u8,
     is_first_round: bool,
     /// Whether it waits for the first round before it serves.
     is_starting: bool,
@@ -65,7 +65,7 @@ impl Succession {
             given: peers.chain(joined).collect(),
             interval: ANSWER_LIMIT.max(settings.timing.heartbeat.times(10)),
             lineage: Lineage::default(),
-            lessons: LESSONS,
+            ancestor_rounds: ANCESTOR_ROUNDS,
             is_first_round: false,
             is_starting: false,
             ask_at: Ticks(0),
@@ -181,7 +181,8 @@ impl Succession {
         let (raft, lineage) = (node.raft(), &mut self.lineage);
         let (epoch, list) = (raft.hard_state().epoch, raft.configuration());
         if lineage.epoch != epoch {
-            (*lineage, self.lessons) = (Lineage { epoch, ..Lineage::default() }, LESSONS);
+            (*lineage, self.ancestor_rounds) =
+                (Lineage { epoch, ..Lineage::default() }, ANCESTOR_ROUNDS);
         }
         if list.members.iter().all(|it| it.member.id == raft.member().id) {
             return false;
@@ -198,15 +199,15 @@ impl Succession {
     fn ask<M: StateMachine>(&mut self, node: &HostNode<M>, contacts: &Contacts, now: Ticks) {
         let (raft, lineage) = (node.raft(), &self.lineage);
         if lineage.stage == Stage::Grown {
-            let is_ignorant = self.lessons > 0
+            let lacks_ancestors = self.ancestor_rounds > 0
                 && lineage.ancestors.is_empty()
                 && lineage.renewal.is_none()
                 && raft.last().index >= RENEWED;
             let is_first = std::mem::take(&mut self.is_first_round);
-            if !is_first && !is_ignorant && raft.other_cluster().is_none() {
+            if !is_first && !lacks_ancestors && raft.other_cluster().is_none() {
                 return;
             }
-            self.lessons -= u8::from(is_ignorant);
+            self.ancestor_rounds -= u8::from(lacks_ancestors);
             let ask =
                 |(id, at)| (Some(id), Task::new(ask_at(self.inquiries.clone(), at, lineage.epoch)));
             self.questions = contacts.places(node).into_iter().map(ask).collect();
@@ -318,14 +319,14 @@ async fn confirm(
     why: Superseded,
 ) -> Option<Superseded> {
     let has_left = |Listed { epoch: theirs, list, .. }: &Listed| {
-        let mut namesakes = list.members.iter().filter(|it| it.member.id == id);
+        let mut same_id = list.members.iter().filter(|it| it.member.id == id);
         *theirs == epoch
             && list.version > version
-            && namesakes.all(|it| place(&it.address) != Some(why.at))
+            && same_id.all(|it| place(&it.address) != Some(why.at))
     };
-    inquiries.find_list(&others, BRIEFLY, has_left).await.is_none().then_some(why)
+    inquiries.find_list(&others, SHORT_TIMEOUT, has_left).await.is_none().then_some(why)
 }
 
 const ANSWER_LIMIT: Ticks = Ticks(1_000_000);
-/// Members of earlier versions never answer.
-const LESSONS: u8 = 5;
+/// Limits the rounds that ask for the ancestors, since a member may not know the probe.
+const ANCESTOR_ROUNDS: u8 = 5;

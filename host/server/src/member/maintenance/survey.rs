@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 
 use coracle::{NodeId, Ticks};
 
-use crate::inquiry::{BRIEFLY, Inquiries, Statuses, Task};
+use crate::inquiry::{Inquiries, SHORT_TIMEOUT, Statuses, Task};
 
-/// One round runs at a time. It ends once all have answered, or after [`BRIEFLY`].
+/// One round runs at a time. It ends once all have answered, or after [`SHORT_TIMEOUT`].
 pub struct Survey {
     inquiries: Inquiries,
     /// The time from the start of one round to that of the next.
@@ -29,7 +29,8 @@ impl Survey {
         if now >= self.ask_at && !self.statuses.is_running() {
             self.ask_at = now.plus(self.interval);
             let (asked, inquiries) = (members(), self.inquiries.clone());
-            self.statuses = Task::new(async move { inquiries.statuses_of(&asked, BRIEFLY).await });
+            self.statuses =
+                Task::new(async move { inquiries.statuses_of(&asked, SHORT_TIMEOUT).await });
         }
         self.statuses.poll()
     }

@@ -11,7 +11,8 @@ use crate::member::contacts::Contacts;
 use crate::platform::HostNode;
 use crate::report::warnings::outdated;
 
-/// Asks the other members soon after they change, and then now and again, since one may be rolled back.
+/// Asks the other members soon after they change, and then periodically, since one may be rolled
+/// back.
 pub struct Versions {
     survey: Survey,
     /// The configuration and the epoch whose members were asked last.

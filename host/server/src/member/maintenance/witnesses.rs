@@ -4,7 +4,7 @@ use coracle::internal::NodeInternals;
 use coracle::{EntryId, StateMachine, Ticks, Timing};
 use log::warn;
 
-use crate::inquiry::{BRIEFLY, Inquiries, Statuses, Task};
+use crate::inquiry::{Inquiries, SHORT_TIMEOUT, Statuses, Task};
 use crate::member::contacts::Contacts;
 use crate::platform::HostNode;
 
@@ -41,11 +41,11 @@ impl Witnesses {
             let witnesses = contacts.others(node, coracle::Member::is_witness);
             let inquiries = self.inquiries.clone();
             self.statuses =
-                Task::new(async move { inquiries.statuses_of(&witnesses, BRIEFLY).await });
+                Task::new(async move { inquiries.statuses_of(&witnesses, SHORT_TIMEOUT).await });
         }
         let (id, epoch, last) = (raft.member().id, raft.hard_state().epoch, raft.last());
-        let told = self.statuses.poll().into_iter().flat_map(Statuses::into_values);
-        for witness in told.filter(|status| status.epoch == epoch && status.last > last) {
+        let answers = self.statuses.poll().into_iter().flat_map(Statuses::into_values);
+        for witness in answers.filter(|status| status.epoch == epoch && status.last > last) {
             node.report_witness(witness.member, witness.last);
             // A leader that only this node cannot hear need not be started.
             if witness.leader.is_none() && witness.last > self.reported {

@@ -222,7 +222,7 @@ impl Commands {
         LongClient::new(client.expect("its options and its one server are valid"))
     }
 
-    /// What more the cluster could commit in time.
+    /// The further load that the cluster could commit in time.
     #[inline]
     pub fn headroom(&self) -> Headroom {
         let Some(oldest) = self.running.iter().find(|it| it.queue != Queue::Renewals) else {
@@ -591,5 +591,5 @@ pub fn no_answer(limit: Ticks, leader: Option<NodeId>) -> Why {
 
 /// The most renewals in flight.
 const RENEWALS: usize = 128;
-/// What a transfer counts for at least, since it repeats a padded offer while it waits.
+/// The least size that a transfer counts as, since it repeats a padded offer while it waits.
 const MIN_TRANSFER_BYTES: usize = 16 << 10;

@@ -1,8 +1,7 @@
 //! Forwards requests to the leader for clients that do not know its address.
 //!
-//! A client that is told which node leads asks that node, if it is among its servers. If it is not,
-//! the client asks this node again at once; then this node passes its request on, and the answer
-//! back.
+//! A redirected client asks the leader if that is among its servers. Otherwise it asks this node
+//! again at once, which then forwards the request and relays the reply.
 
 use coracle::internal::message::Want;
 use coracle::internal::wire::concerns_session;
@@ -10,31 +9,32 @@ use coracle::{Admin, ClientId, ClientRequest, Ticks};
 
 use crate::datagram::Endpoint;
 
-/// Clients that were told the leader, with their addresses.
+/// The clients that were redirected to the leader, with their addresses.
 pub struct Forwarder {
-    /// Never more than [`CLIENTS`]: the one that was told longest ago makes room.
-    clients: Vec<Told>,
+    /// At most [`CLIENTS`]. The one that was redirected longest ago is evicted first.
+    clients: Vec<Redirected>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Told {
+struct Redirected {
     client: ClientId,
     address: Endpoint,
     at: Ticks,
-    /// The number of the request that was told, or passed on last. Each is passed on once, so that
-    /// none runs in a circle between nodes that take each other for the leader.
+    /// The number of the last request that was redirected or forwarded. Each is forwarded once, so
+    /// that none loops between nodes that take each other for the leader.
     number: u64,
     is_forwarded: bool,
-    /// A bitmap of the 63 numbers before that which have not come yet. A stream has many in flight.
+    /// A bitmap of the 63 numbers before that which have not arrived yet. A stream has many in
+    /// flight.
     overtaken: u64,
     /// The number of the request with which it last changed its address, or zero.
     first: u64,
-    /// How many more replies are passed back. Two nodes can each take the other for the client, and
+    /// How many more replies are relayed. Two nodes can each take the other for the client, and
     /// would otherwise bounce a reply forever.
     replies_left: u16,
 }
 
-impl Told {
+impl Redirected {
     fn after(self, earlier: &Self) -> Self {
         let first = if self.address == earlier.address { earlier.first } else { self.number };
         let step = u32::try_from(self.number - earlier.number).unwrap_or(u32::MAX);
@@ -42,8 +42,8 @@ impl Told {
         Self { first, overtaken, replies_left: earlier.replies_left, ..self }
     }
 
-    /// Whether to pass on a request that is not the newest.
-    fn takes_late(&mut self, from: Endpoint, number: u64) -> bool {
+    /// Whether to forward a request that is not the newest.
+    fn forwards_late(&mut self, from: Endpoint, number: u64) -> bool {
         let bit = u32::try_from(self.number - number).map_or(0, |age| 1_u64.unbounded_shl(age));
         let is_taken = self.is_forwarded && self.address == from && self.overtaken & bit != 0;
         if is_taken {
@@ -59,16 +59,16 @@ impl Told {
 }
 
 impl Forwarder {
-    /// No client was told yet.
+    /// Creates a forwarder without clients.
     pub const fn new() -> Self {
         Self { clients: Vec::new() }
     }
 
-    /// Whether this request is for the leader and to be passed on. If it is not, its client is
-    /// about to be told who leads, and may come back: for a while, after which it is told again,
-    /// since a client that finds the leader by itself has the shorter way.
+    /// Whether to forward this request to the leader. A client is redirected first, and its further
+    /// requests are forwarded for `WINDOW`. It is then redirected again, since the direct path to
+    /// the leader is shorter.
     ///
-    /// A query that keeps something alive is for the leader, as commands are; every node answers the others.
+    /// Renewals go to the leader, as commands do. Any node answers other queries.
     pub fn takes(
         &mut self,
         from: Endpoint,
@@ -88,7 +88,7 @@ impl Forwarder {
         if !is_for_leader {
             return false;
         }
-        let told = Told {
+        let redirected = Redirected {
             client,
             address: from,
             at: now,
@@ -100,25 +100,25 @@ impl Forwarder {
         };
         let known = self.clients.iter_mut().find(|known| known.client == client);
         match known {
-            Some(known) if number <= known.number => known.takes_late(from, number),
+            Some(known) if number <= known.number => known.forwards_late(from, number),
             Some(known) if now.since(known.at) < WINDOW => {
-                *known = Told { at: known.at, is_forwarded: true, ..told.after(known) };
+                *known = Redirected { at: known.at, is_forwarded: true, ..redirected.after(known) };
                 known.expect_replies();
                 true
             }
             Some(known) => {
-                *known = told.after(known);
+                *known = redirected.after(known);
                 false
             }
             None => {
-                self.remember(told);
+                self.remember(redirected);
                 false
             }
         }
     }
 
-    /// Whether this is a further step of a transfer whose request was forwarded, and is to be passed
-    /// on too. Such steps repeat the request's number.
+    /// Whether this is a further step of a transfer whose request was forwarded, and must be
+    /// forwarded too. Such steps repeat the request's number.
     pub fn takes_step(&mut self, from: Endpoint, request: &ClientRequest<'_>, now: Ticks) -> bool {
         let known = self.clients.iter_mut().find(|known| {
             (known.client, known.address, known.number)
@@ -126,7 +126,7 @@ impl Forwarder {
                 && known.is_forwarded
                 && now.since(known.at) < TRANSFER_WINDOW
         });
-        known.map(Told::expect_replies).is_some()
+        known.map(Redirected::expect_replies).is_some()
     }
 
     /// Where to send the reply to a client's request with this number.
@@ -140,11 +140,11 @@ impl Forwarder {
         Some(known.address)
     }
 
-    fn remember(&mut self, told: Told) {
+    fn remember(&mut self, redirected: Redirected) {
         if self.clients.len() < CLIENTS {
-            self.clients.push(told);
+            self.clients.push(redirected);
         } else if let Some(oldest) = self.clients.iter_mut().min_by_key(|known| known.at) {
-            *oldest = told;
+            *oldest = redirected;
         }
     }
 }

@@ -74,7 +74,7 @@ pub struct Held<'a> {
     pub bytes: &'a [u8],
     /// Whether its predecessor has been proposed.
     pub is_next: bool,
-    /// Caches what the gate knows it by.
+    /// Caches the gate's id for it.
     pub id: &'a mut Option<u64>,
 }
 

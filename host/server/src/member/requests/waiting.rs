@@ -1,7 +1,7 @@
-//! Queries of clients that wait at this member until there is an answer worth telling.
+//! Holds clients' queries at this member until their answer changes (long polling).
 //!
-//! They are kept as the datagrams that they came in. When one is ready, or its time is over, the node gets it
-//! as if it had come now. So nothing depends on what is remembered here, and reads stay linearizable.
+//! Each is kept as its datagram. When it is ready or times out, the node receives it as if it had
+//! just arrived. So no answer depends on the state kept here, and reads stay linearizable.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,19 +17,20 @@ use crate::limits::DATAGRAM_BYTES;
 use crate::member::Member;
 use crate::platform::{CLUSTER, HostNode, ThreadMachine};
 
-/// Keeps queries until there is an answer worth telling, or their time is over.
+/// Decides which queries a member holds until their answer changes (long polling).
 ///
-/// A member that was given this with [`Server::waiting`](crate::Server::waiting) keeps a query of a client for
-/// 2 seconds at most, and one of each client. The next one begins where it left off: the client asks again.
+/// Pass it to [`Server::waiting`](crate::Server::waiting). The member holds one query per client,
+/// for at most 2 seconds. The client then asks again, and continues where it left off.
 pub trait Questions<M: ThreadMachine>: Send {
-    /// Whether this query has to wait. If so it is known by `number` from now on.
+    /// Returns whether to hold this query. If so, `number` identifies it from now on.
     fn keep(&mut self, machine: &M, query: &M::Query, number: u64) -> bool;
 
-    /// It is answered, or its time is over.
+    /// Forgets a query that is no longer held.
     fn forget(&mut self, number: u64);
 
-    /// Commands have been applied, or a snapshot: tells the numbers of those that need not wait any longer.
-    /// Its cost must follow what has changed, not how many wait. It is not called while none is kept.
+    /// Adds the numbers of the queries that are ready to `ready`, after commands or a snapshot have
+    /// been applied. Its cost must depend on the changes, not on the number of held queries. It is
+    /// not called while none is held.
     fn look(&mut self, machine: &M, ready: &mut Vec<u64>);
 
     /// The node has saved a snapshot of this state, or of an earlier one, and answers all waiting queries.
@@ -38,7 +39,8 @@ pub trait Questions<M: ThreadMachine>: Send {
 }
 
 impl<M: ThreadMachine> Member<M> {
-    /// Whether this query waits here. What the node would refuse does not.
+    /// Holds this query if it must wait, and returns whether it did. A query that the node would
+    /// refuse is never held.
     pub(in crate::member) fn keeps(
         &mut self,
         from: Endpoint,
@@ -50,20 +52,20 @@ impl<M: ThreadMachine> Member<M> {
             && datagram.len() <= usize::from(DATAGRAM_BYTES)
             && self.node.raft().leader().is_some()
             && !self.node.is_state_away();
-        let asked = Asked { client: request.route.client, from, datagram, query };
-        is_served && self.waiting.keeps(&asked, &self.node, self.now)
+        let received = ReceivedQuery { client: request.route.client, from, datagram, query };
+        is_served && self.waiting.keeps(&received, &self.node, self.now)
     }
 
-    /// Hands queries to the node that have waited here, but leaves half of its places to others. Whether
-    /// there were any.
-    pub(in crate::member) fn ask_for_waiting(&mut self, out: &mut dyn Outbox) -> bool {
+    /// Delivers released queries to the node, but leaves half of its pending requests to others.
+    /// Returns whether there were any.
+    pub(in crate::member) fn deliver_released(&mut self, out: &mut dyn Outbox) -> bool {
         self.waiting.look(&self.node, self.now);
         let most = (self.settings.tables.pending / 2).max(1);
-        let mut has_asked = false;
+        let mut has_delivered = false;
         while self.node.pending_count() < most
             && let Some((from, datagram)) = self.waiting.take()
         {
-            has_asked = true;
+            has_delivered = true;
             if let Ok((Header { number, route: Route::Client(route) }, Message::Request(request))) =
                 wire::decode(&datagram, &FastChecksum)
             {
@@ -71,41 +73,41 @@ impl<M: ThreadMachine> Member<M> {
                 self.deliver(from, ClientRequest { route, number, request, length }, out);
             }
         }
-        has_asked
+        has_delivered
     }
 }
 
-/// What a client wants to read, if it does and that is understood.
+/// Decodes the query in a request. `None` if it has none, or a malformed one.
 pub fn read_query<M: ThreadMachine>(request: &ClientRequest<'_>) -> Option<M::Query> {
     let Want::Query { query } = request.request.want else { return None };
     let (query, rest) = postcard::take_from_bytes(query).ok()?;
     rest.is_empty().then_some(query)
 }
 
-/// A query as it has come.
-pub struct Asked<'a, M: ThreadMachine> {
+/// A query as it was received.
+pub struct ReceivedQuery<'a, M: ThreadMachine> {
     client: ClientId,
     from: Endpoint,
     datagram: &'a [u8],
     query: &'a M::Query,
 }
 
-/// The queries that wait.
+/// The held queries.
 pub struct Waiting<M: ThreadMachine> {
-    /// None if no query has to wait.
+    /// `None` if queries are never held.
     questions: Option<Box<dyn Questions<M>>>,
-    /// By their numbers, which are those of their coming, so that the first one ends first.
+    /// By number, which is the order of arrival, so the first one times out first.
     kept: BTreeMap<u64, Kept>,
-    /// What each client asks.
+    /// The number of each client's held query.
     numbers: BTreeMap<ClientId, u64>,
     last_number: u64,
-    /// How far the state was when it was looked at.
-    looked_at: Index,
+    /// The applied index at the last check.
+    checked_index: Index,
     /// The number of snapshots that the node had saved then.
     snapshots: u64,
-    /// Those that the node is to answer.
-    over: VecDeque<Kept>,
-    /// What was found at the last look; empty between two.
+    /// The queries that the node must answer next.
+    released: VecDeque<Kept>,
+    /// A reused buffer for the numbers of ready queries; empty between checks.
     ready: Vec<u64>,
 }
 
@@ -117,36 +119,36 @@ struct Kept {
 }
 
 impl<M: ThreadMachine> Waiting<M> {
-    /// None yet.
+    /// Creates an empty table.
     pub const fn new(questions: Option<Box<dyn Questions<M>>>) -> Self {
         Self {
             questions,
             kept: BTreeMap::new(),
             numbers: BTreeMap::new(),
             last_number: 0,
-            looked_at: Index::ZERO,
+            checked_index: Index::ZERO,
             snapshots: 0,
-            over: VecDeque::new(),
+            released: VecDeque::new(),
             ready: Vec::new(),
         }
     }
 
     /// Whether no query waits here.
     pub fn is_idle(&self) -> bool {
-        self.kept.is_empty() && self.over.is_empty()
+        self.kept.is_empty() && self.released.is_empty()
     }
 
-    /// Whether this query was kept. If not, the node is to take it.
-    fn keeps(&mut self, asked: &Asked<'_, M>, node: &HostNode<M>, now: Ticks) -> bool {
-        let Asked { client, from, datagram, query } = *asked;
+    /// Holds a query if it must wait. Returns false if the node must answer it now.
+    fn keeps(&mut self, received: &ReceivedQuery<'_, M>, node: &HostNode<M>, now: Ticks) -> bool {
+        let ReceivedQuery { client, from, datagram, query } = *received;
         self.note_snapshot(node);
         if let Some(kept) = self.numbers.get(&client).and_then(|number| self.kept.get_mut(number)) {
             if query_bytes(&kept.datagram) == query_bytes(datagram) {
-                // The same again: its time goes on, and the answer goes where it was sent from last.
+                // A retransmission keeps the deadline, and updates the address for the reply.
                 (kept.from, kept.datagram) = (from, datagram.to_vec());
                 return true;
             }
-            self.drop_of(client);
+            self.remove_client(client);
         }
         let Some(questions) = &mut self.questions else { return false };
         if self.kept.len() >= MAX_KEPT {
@@ -157,7 +159,7 @@ impl<M: ThreadMachine> Waiting<M> {
             return false;
         }
         if self.kept.is_empty() {
-            self.looked_at = node.raft().applied();
+            self.checked_index = node.raft().applied();
         }
         self.last_number = number;
         self.numbers.insert(client, number);
@@ -166,29 +168,29 @@ impl<M: ThreadMachine> Waiting<M> {
         true
     }
 
-    /// Looks which of them need not wait any longer.
+    /// Releases the queries that are ready or have timed out.
     fn look(&mut self, node: &HostNode<M>, now: Ticks) {
         if self.kept.is_empty() {
             return;
         }
         if node.is_state_away() {
-            return self.end_all();
+            return self.release_all();
         }
         self.note_snapshot(node);
         let applied = node.raft().applied();
-        if self.looked_at != applied
+        if self.checked_index != applied
             && let Some(questions) = &mut self.questions
         {
-            self.looked_at = applied;
+            self.checked_index = applied;
             let mut ready = std::mem::take(&mut self.ready);
             questions.look(node.machine(), &mut ready);
-            ready.drain(..).for_each(|number| self.end(number));
+            ready.drain(..).for_each(|number| self.release(number));
             self.ready = ready;
         }
         while let Some((number, kept)) = self.kept.first_key_value()
             && kept.until <= now
         {
-            self.end(*number);
+            self.release(*number);
         }
     }
 
@@ -196,35 +198,35 @@ impl<M: ThreadMachine> Waiting<M> {
         let snapshots = node.raft().counters().snapshots_saved.into();
         if std::mem::replace(&mut self.snapshots, snapshots) != snapshots {
             self.questions.iter_mut().for_each(|it| it.on_snapshot(node.machine()));
-            self.end_all();
+            self.release_all();
         }
     }
 
-    /// Leaves all queries to the node.
-    pub fn end_all(&mut self) {
+    /// Releases all queries to the node.
+    pub fn release_all(&mut self) {
         while let Some((number, _)) = self.kept.first_key_value() {
-            self.end(*number);
+            self.release(*number);
         }
     }
 
-    /// The next one that the node is to answer.
+    /// Removes the next released query.
     fn take(&mut self) -> Option<(Endpoint, Vec<u8>)> {
-        self.over.pop_front().map(|kept| (kept.from, kept.datagram))
+        self.released.pop_front().map(|kept| (kept.from, kept.datagram))
     }
 
-    /// When the first one ends.
+    /// When the oldest query times out.
     pub fn deadline(&self) -> Option<Ticks> {
         self.kept.first_key_value().map(|(_, kept)| kept.until)
     }
 
-    /// Leaves a query to the node.
-    fn end(&mut self, number: u64) {
+    /// Releases a query to the node.
+    fn release(&mut self, number: u64) {
         let kept = self.remove(number);
-        self.over.extend(kept);
+        self.released.extend(kept);
     }
 
-    /// The client has asked something else.
-    fn drop_of(&mut self, client: ClientId) {
+    /// Drops a client's held query, after it has sent another.
+    fn remove_client(&mut self, client: ClientId) {
         if let Some(number) = self.numbers.get(&client) {
             self.remove(*number);
         }
@@ -240,7 +242,7 @@ impl<M: ThreadMachine> Waiting<M> {
     }
 }
 
-/// The postcard bytes of what is asked.
+/// The postcard bytes of the query in a datagram.
 fn query_bytes(datagram: &[u8]) -> Option<&[u8]> {
     match wire::decode(datagram, &FastChecksum) {
         Ok((_, Message::Request(request))) => match request.want {

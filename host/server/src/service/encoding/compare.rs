@@ -33,7 +33,7 @@ use probe::Probes;
 pub struct Pair<'a> {
     pub stored: &'a Document<'a>,
     pub kept: &'a Document<'a>,
-    /// That of the decoded value.
+    /// The fingerprint of the decoded value.
     pub fingerprint: Fingerprint,
     pub reread: Reread,
     pub leniency: Leniency,

@@ -1,7 +1,7 @@
 //! The notes after an encoded value, which tell a reader what MessagePack does not show.
 //!
-//! In postcard they are the fingerprint, the [`names`] with their count, the stamp, the fine print, and
-//! the hints with their count, each after its distance from the one before.
+//! In postcard they are the fingerprint, the [`names`] with their count, the stamp, the detail
+//! hash, and the hints with their count, each after its distance from the one before.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,7 +40,7 @@ pub enum Hint {
 pub struct Hashes {
     pub fingerprint: u64,
     /// Covers the orders and the signs, which the fingerprint does not.
-    pub fine_print: u32,
+    pub detail_hash: u32,
 }
 
 /// A value and its notes, as they are stored.
@@ -68,8 +68,8 @@ impl Hashes {
     pub fn of(hasher: &Hasher) -> Self {
         let fingerprint = hasher.fingerprint();
         let [a, b, c, d, ..] = (mix(hasher.orders, hasher.signs) ^ mix(0, 0)).to_le_bytes();
-        let fine_print = u32::from_le_bytes([a, b, c, d]);
-        Self { fingerprint: mix(fingerprint.digest, fingerprint.shape), fine_print }
+        let detail_hash = u32::from_le_bytes([a, b, c, d]);
+        Self { fingerprint: mix(fingerprint.digest, fingerprint.shape), detail_hash }
     }
 }
 
@@ -82,7 +82,7 @@ pub fn append_to(writer: Writer, hashes: Hashes, stamp: Stamp) -> Vec<u8> {
     bytes.reserve_exact(names.packed.len() + 4 * hints.len() + 32);
     bytes = append(bytes, &(hashes.fingerprint, names.count));
     bytes.extend_from_slice(&names.packed);
-    append(bytes, &(stamp, hashes.fine_print, hints))
+    append(bytes, &(stamp, hashes.detail_hash, hints))
 }
 
 /// The hints for the value at an offset.
@@ -123,7 +123,7 @@ impl<'a> Stored<'a> {
             (self.stamp, self.extent) = (Some(stamp), Extent::Stamp);
         }
         if !rest.is_empty() {
-            ((self.hashes.fine_print, self.hints), _) = postcard::take_from_bytes(rest)?;
+            ((self.hashes.detail_hash, self.hints), _) = postcard::take_from_bytes(rest)?;
             let mut last = 0_usize;
             for (at, _) in &mut self.hints {
                 last = last.saturating_add(*at);

@@ -33,7 +33,7 @@ pub struct Incoming {
     /// The batch size to request. Each slot has a cost, so it shrinks while traffic is light.
     wanted: usize,
     /// Whether this batch drained the socket, and nothing is known to have arrived since.
-    is_all: bool,
+    is_drained: bool,
 }
 
 impl Incoming {
@@ -62,7 +62,7 @@ impl Incoming {
             offset: 0,
             count: 0,
             wanted: MIN_BATCH,
-            is_all: false,
+            is_drained: false,
         })
     }
 
@@ -85,7 +85,7 @@ impl Incoming {
     /// # Errors
     /// Those of the system call.
     pub fn refill(&mut self, socket: &UdpSocket) -> io::Result<u64> {
-        if self.next < self.count || std::mem::take(&mut self.is_all) {
+        if self.next < self.count || std::mem::take(&mut self.is_drained) {
             return Ok(0);
         }
         // A large batch would have to be prepared for each single datagram.
@@ -110,15 +110,15 @@ impl Incoming {
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
             taken => taken?,
         };
-        self.is_all = self.count < self.wanted;
-        let next = if self.is_all { self.wanted - 1 } else { 4 * self.wanted };
+        self.is_drained = self.count < self.wanted;
+        let next = if self.is_drained { self.wanted - 1 } else { 4 * self.wanted };
         self.wanted = next.max(2 * self.count).clamp(MIN_BATCH, BATCH_SIZE);
         Ok(())
     }
 
     /// Notes that a datagram has arrived, perhaps after this batch.
     pub const fn on_arrival(&mut self) {
-        self.is_all = false;
+        self.is_drained = false;
     }
 }
 

@@ -31,7 +31,7 @@ pub struct Outgoing {
     runs: [Run; RUNS],
     count: usize,
     /// Whether the kernel has segmentation offload. A route may still refuse it.
-    cuts: bool,
+    has_gso: bool,
 }
 
 /// Datagrams of one length to one address; the last one may be shorter.
@@ -39,7 +39,7 @@ pub struct Outgoing {
 struct Run {
     start: usize,
     end: usize,
-    each: usize,
+    segment_bytes: usize,
     to: SocketAddr,
 }
 
@@ -49,9 +49,9 @@ struct Headers {
     /// With the source address.
     addressed: MultiHeaders<SockaddrStorage>,
     /// With the segment size of one run.
-    cut: MultiHeaders<SockaddrStorage>,
+    segmented: MultiHeaders<SockaddrStorage>,
     /// With both.
-    cut_addressed: MultiHeaders<SockaddrStorage>,
+    segmented_addressed: MultiHeaders<SockaddrStorage>,
 }
 
 impl Outgoing {
@@ -65,21 +65,22 @@ impl Outgoing {
             SocketAddr::V6(_) => (cmsg_space!(in6_pktinfo), cmsg_space!(u16, in6_pktinfo)),
         };
         // A kernel without this option would send the whole run as one datagram.
-        let cuts = setsockopt(socket, UdpGsoSegment, &0).is_ok();
-        let nobody = Run { start: 0, end: 0, each: 0, to: SocketAddr::from(([0; 4], 0)) };
+        let has_gso = setsockopt(socket, UdpGsoSegment, &0).is_ok();
+        let empty_run =
+            Run { start: 0, end: 0, segment_bytes: 0, to: SocketAddr::from(([0; 4], 0)) };
         Ok(Self {
             headers: Headers {
                 plain: MultiHeaders::preallocate(RUNS, None),
                 addressed: MultiHeaders::preallocate(RUNS, Some(own)),
-                cut: MultiHeaders::preallocate(1, Some(cmsg_space!(u16))),
-                cut_addressed: MultiHeaders::preallocate(1, Some(both)),
+                segmented: MultiHeaders::preallocate(1, Some(cmsg_space!(u16))),
+                segmented_addressed: MultiHeaders::preallocate(1, Some(both)),
             },
             local: None,
             bytes: vec![0; BYTES].into_boxed_slice(),
             used: 0,
-            runs: [nobody; RUNS],
+            runs: [empty_run; RUNS],
             count: 0,
-            cuts,
+            has_gso,
         })
     }
 
@@ -98,11 +99,11 @@ impl Outgoing {
         place.copy_from_slice(&datagram[..length]);
         (self.used, self.local) = (end, to.local);
         let last = self.count.checked_sub(1).and_then(|last| self.runs.get_mut(last));
-        match last.filter(|last| self.cuts && last.takes(to.remote, length)) {
+        match last.filter(|last| self.has_gso && last.takes(to.remote, length)) {
             Some(last) => last.end = end,
             None => {
                 if let Some(run) = self.runs.get_mut(self.count) {
-                    *run = Run { start, end, each: length, to: to.remote };
+                    *run = Run { start, end, segment_bytes: length, to: to.remote };
                     self.count += 1;
                 }
             }
@@ -116,8 +117,8 @@ impl Outgoing {
         let mut refused = None;
         while done < self.count {
             calls += 1;
-            let is_cut = refused != Some(done);
-            match self.send_from(done, is_cut, socket) {
+            let is_segmented = refused != Some(done);
+            match self.send_from(done, is_segmented, socket) {
                 // A failing datagram ends the call early, and yields its error once it comes first.
                 Ok(sent) => done += sent,
                 Err(Errno::EINTR) => {}
@@ -130,7 +131,7 @@ impl Outgoing {
                 // This route lacks offload, or its MTU is below the segment size. Routes differ and
                 // change, so the next run tries again, at the cost of one call.
                 Err(Errno::EINVAL | Errno::EIO | Errno::EMSGSIZE | Errno::EOPNOTSUPP)
-                    if is_cut && self.runs.get(done).is_some_and(Run::has_several) =>
+                    if is_segmented && self.runs.get(done).is_some_and(Run::has_several) =>
                 {
                     refused = Some(done);
                 }
@@ -150,20 +151,20 @@ impl Outgoing {
     fn send_from(
         &mut self,
         first: usize,
-        is_cut: bool,
+        is_segmented: bool,
         socket: &UdpSocket,
     ) -> Result<usize, Errno> {
         let waiting = self.runs.get_mut(first..self.count).unwrap_or_default();
         let Some(run) = waiting.first_mut().filter(|run| run.has_several()) else {
             return self.send_single(first, socket);
         };
-        let each = u16::try_from(run.each).unwrap_or(u16::MAX);
+        let segment_bytes = u16::try_from(run.segment_bytes).unwrap_or(u16::MAX);
         // Without offload, each call sends one datagram.
-        let end = if is_cut { run.end } else { run.start + run.each };
+        let end = if is_segmented { run.end } else { run.start + run.segment_bytes };
         let slices = [[IoSlice::new(self.bytes.get(run.start..end).unwrap_or_default())]];
         let to = [Some(SockaddrStorage::from(run.to))];
-        let cut = is_cut.then_some(ControlMessage::UdpGsoSegments(&each));
-        self.headers.send(socket, &slices, &to, self.local, cut)?;
+        let segmented = is_segmented.then_some(ControlMessage::UdpGsoSegments(&segment_bytes));
+        self.headers.send(socket, &slices, &to, self.local, segmented)?;
         run.start = end;
         Ok(usize::from(run.start == run.end))
     }
@@ -208,18 +209,18 @@ impl Outgoing {
 
 impl Run {
     const fn has_several(&self) -> bool {
-        self.end - self.start > self.each
+        self.end - self.start > self.segment_bytes
     }
 
     /// Whether a datagram of this length can extend the run.
     fn takes(&self, to: SocketAddr, length: usize) -> bool {
         let bytes = self.end - self.start;
-        let is_whole = self.each > 0 && bytes.is_multiple_of(self.each);
+        let is_whole = self.segment_bytes > 0 && bytes.is_multiple_of(self.segment_bytes);
         self.to == to
             && is_whole
-            && (1..=self.each).contains(&length)
+            && (1..=self.segment_bytes).contains(&length)
             && bytes + length <= MAX_RUN
-            && bytes < self.each * MAX_SEGMENTS
+            && bytes < self.segment_bytes * MAX_SEGMENTS
     }
 }
 
@@ -231,7 +232,7 @@ impl Headers {
         slices: &'a [[IoSlice<'a>; 1]],
         remotes: &'a [Option<SockaddrStorage>],
         local: Option<IpAddr>,
-        cut: Option<ControlMessage<'a>>,
+        segmented: Option<ControlMessage<'a>>,
     ) -> Result<usize, Errno> {
         let (socket, flags) = (socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
         let (old, new);
@@ -247,15 +248,22 @@ impl Headers {
                 Some(ControlMessage::Ipv6PacketInfo(&new))
             }
         };
-        let sent = match (cut, own) {
+        let sent = match (segmented, own) {
             (None, None) => sendmmsg(socket, &mut self.plain, slices, remotes, [], flags),
             (None, Some(own)) => {
                 sendmmsg(socket, &mut self.addressed, slices, remotes, [own], flags)
             }
-            (Some(cut), None) => sendmmsg(socket, &mut self.cut, slices, remotes, [cut], flags),
-            (Some(cut), Some(own)) => {
-                sendmmsg(socket, &mut self.cut_addressed, slices, remotes, [cut, own], flags)
+            (Some(segmented), None) => {
+                sendmmsg(socket, &mut self.segmented, slices, remotes, [segmented], flags)
             }
+            (Some(segmented), Some(own)) => sendmmsg(
+                socket,
+                &mut self.segmented_addressed,
+                slices,
+                remotes,
+                [segmented, own],
+                flags,
+            ),
         };
         sent.map(Iterator::count)
     }
@@ -298,7 +306,7 @@ mod tests {
         // A small MTU needs root, but the kernel also refuses a run of more than 128 segments.
         let bytes = Vec::from_iter(0..130);
         outgoing.add(narrow.local_addr().unwrap().into(), &bytes);
-        outgoing.runs[0].each = 1;
+        outgoing.runs[0].segment_bytes = 1;
         assert_eq!(flush_with_a_run(&mut outgoing), 1 + 130 + 1);
         for byte in bytes {
             assert_eq!(next(&narrow), [byte]);

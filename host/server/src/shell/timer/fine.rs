@@ -47,17 +47,17 @@ impl Timer {
     /// each command that postpones the deadline. A slightly later one is kept too, since measured
     /// round trips always vary.
     ///
-    /// Without loss, every retransmission is called off, and its event would only slow the next
+    /// Without loss, every retransmission is cancelled, and its event would only slow the next
     /// command down. So the shortest wait grows with the time since a deadline was last reached.
     pub fn arm(&mut self, deadline: Ticks, now: Ticks) -> io::Result<Option<Duration>> {
         if std::mem::replace(&mut self.asked, deadline) <= now {
             self.reached_at = now;
         }
-        let shortest = (now.since(self.reached_at).0 / CALM_SHARE).min(CALM_WAIT);
+        let shortest = (now.since(self.reached_at).0 / MIN_WAIT_DIVISOR).min(MIN_WAIT_CAP);
         let deadline = deadline.max(now.plus(Ticks(shortest)));
         let is_armed = self.armed > now && self.armed != Ticks::NEVER;
         let wait = deadline.since(now).0;
-        if is_armed && self.armed <= deadline.plus(Ticks((wait / 4).min(LATEST))) {
+        if is_armed && self.armed <= deadline.plus(Ticks((wait / 4).min(TOLERANCE))) {
             return Ok(None);
         }
         let span = wait.clamp(1, MAX_WAIT);
@@ -82,11 +82,11 @@ fn timespec(micros: u64) -> Timespec {
 }
 
 /// The tolerated delay, in microseconds.
-const LATEST: u64 = 250;
+const TOLERANCE: u64 = 250;
 /// The shortest wait is this fraction of the time without a timeout, which bounds what it costs under loss.
-const CALM_SHARE: u64 = 16;
+const MIN_WAIT_DIVISOR: u64 = 16;
 /// Its limit, in microseconds. Systems without this timer always round up to that.
-const CALM_WAIT: u64 = 1000;
+const MIN_WAIT_CAP: u64 = 1000;
 /// One day. A longer wait wakes up in between.
 const MAX_WAIT: u64 = 24 * 3600 * 1_000_000;
 
@@ -146,7 +146,7 @@ mod tests {
         let mut timer = Timer::new(poll.registry(), Token(7)).unwrap();
         for now in (0..100_000).step_by(50) {
             timer.arm(Ticks(now + 100), Ticks(now)).unwrap();
-            assert!(timer.armed <= Ticks(now + CALM_WAIT));
+            assert!(timer.armed <= Ticks(now + MIN_WAIT_CAP));
         }
         assert!(timer.take_calls() < 140, "exact deadlines need 1,000");
         timer.arm(Ticks(101_100), Ticks(101_000)).unwrap();

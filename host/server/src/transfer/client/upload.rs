@@ -173,7 +173,8 @@ impl Upload {
         is_further
     }
 
-    /// A request that is turned away after each upload must time out, however busy the leader is.
+    /// A request that is refused as busy after each upload must time out, however busy the leader
+    /// is.
     fn has_moved(&mut self, moved: u64) -> bool {
         self.moved.replace(moved).is_some_and(|before| before != moved) && self.grants <= 3
     }

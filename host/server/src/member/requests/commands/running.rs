@@ -21,7 +21,7 @@ pub struct Running {
     pub caller: Option<Caller>,
     pub queue: Queue,
     pub length: usize,
-    /// What it counts for among the long commands.
+    /// The bytes that it counts against the window for long commands.
     pub long_bytes: usize,
     pub started_at: Ticks,
     /// Its place in a wide session.

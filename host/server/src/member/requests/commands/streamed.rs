@@ -11,7 +11,7 @@ use crate::transfer::MAX_SINGLE_COMMAND;
 pub struct Streamed {
     state: State,
     pub copies: u64,
-    /// How often a copy was given up for lost, and how often one was turned away.
+    /// How often a copy was declared lost, and how often one was refused as busy.
     pub repeats: u32,
     pauses: u32,
     /// The length of the reply, if the leader has named it.

@@ -1,4 +1,4 @@
-//! How many commands may be in flight, going by the leader's replies.
+//! How many commands may be in flight, based on the leader's replies.
 
 use coracle::Ticks;
 
@@ -31,13 +31,13 @@ impl Window {
 
     pub fn on_answered(&mut self, response_bytes: usize, now: Ticks) {
         self.response_bytes = response_bytes.max(self.response_bytes * 63 / 64);
-        let is_cautious = self.halved_at.is_some_and(|at| now.since(at) < CAUTION);
-        let grown = self.size + if is_cautious { 1 } else { UNIT };
+        let grows_slowly = self.halved_at.is_some_and(|at| now.since(at) < SLOW_GROWTH_PERIOD);
+        let grown = self.size + if grows_slowly { 1 } else { UNIT };
         self.size = grown.min(self.limit.max(INITIAL) * UNIT);
     }
 
-    /// Notes that the leader has turned a command away. Those that started before the last halving
-    /// say nothing about the new size.
+    /// Notes that the leader has refused a command as busy. Those that started before the last
+    /// halving say nothing about the new size.
     pub fn on_busy(&mut self, started_at: Ticks, now: Ticks) {
         if self.halved_at.is_none_or(|at| at < started_at) {
             (self.size, self.halved_at) = ((self.size / 2).max(FLOOR * UNIT), Some(now));
@@ -52,7 +52,7 @@ const MAX: usize = 1024;
 const INITIAL: usize = 32;
 const FLOOR: usize = 8;
 const UNIT: usize = 16;
-const CAUTION: Ticks = Ticks(1_000_000);
+const SLOW_GROWTH_PERIOD: Ticks = Ticks(1_000_000);
 /// The bytes of responses that may be on their way.
 const RESPONSES_BYTES: usize = 2 << 20;
 
@@ -75,7 +75,7 @@ mod tests {
         );
         (0..3).for_each(|_| window.on_busy(Ticks(1), Ticks(2)));
         assert_eq!(answer(&mut window, 160, 8, Ticks(3)), 522);
-        assert_eq!(answer(&mut window, 160, 8, CAUTION.times(2)), 682);
+        assert_eq!(answer(&mut window, 160, 8, SLOW_GROWTH_PERIOD.times(2)), 682);
     }
 
     #[test]

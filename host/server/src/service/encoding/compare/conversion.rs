@@ -80,7 +80,7 @@ impl<'a> Walk<'a> {
         }
         // An empty collection under another name may be this one, or a new one. One inside an element
         // may also have gone with that element, which a conversion may drop.
-        let may_be = remains.has_empty && (depth == 0 || !remains.has_filled);
-        may_be && !self.uses_elements(collection, mix(depth, remains.has_filled.into()))
+        let may_be_emptied = remains.has_empty && (depth == 0 || !remains.has_filled);
+        may_be_emptied && !self.uses_elements(collection, mix(depth, remains.has_filled.into()))
     }
 }

@@ -3,7 +3,7 @@
 //! Each stored element needs a partner that reads back the same. Signatures propose most partners,
 //! so that only the rest needs a search. They save time, and decide nothing.
 
-use super::signatures::Likeness;
+use super::signatures::SignatureKind;
 use super::{Leniency, Outcome, Walk};
 use crate::service::encoding::item::{Head, Item};
 use crate::service::encoding::loss::Loss;
@@ -72,7 +72,7 @@ impl<'a> Walk<'a> {
     /// Whether two arrays have alike elements, but in another order.
     pub(super) fn is_permuted(&self, stored: Item<'a>, kept: Item<'a>) -> bool {
         let sides = [stored, kept].map(Elements::of);
-        [Likeness::Neighbours, Likeness::Scalars].into_iter().any(|by| {
+        [SignatureKind::Neighbours, SignatureKind::Scalars].into_iter().any(|by| {
             let [mut stored, mut kept] = self.signatures(&sides, by);
             let is_in_order = stored == kept;
             stored.sort_unstable();
@@ -88,12 +88,17 @@ impl<'a> Walk<'a> {
         pairs: &mut Vec<(usize, usize)>,
     ) -> Outcome {
         let mut likeliest = None;
-        for by in [Likeness::Bytes, Likeness::Places, Likeness::Scalars, Likeness::Neighbours] {
+        for by in [
+            SignatureKind::Bytes,
+            SignatureKind::Places,
+            SignatureKind::Scalars,
+            SignatureKind::Neighbours,
+        ] {
             let earlier = pairs.len();
             for pair in self.proposals(&left, by) {
                 match self.try_partners(&left, pair) {
                     Ok(()) => pairs.push(pair),
-                    Err(loss) if by == Likeness::Bytes => return Err(loss),
+                    Err(loss) if by == SignatureKind::Bytes => return Err(loss),
                     Err(loss) => _ = likeliest.get_or_insert(loss),
                 }
             }
@@ -133,7 +138,7 @@ impl<'a> Walk<'a> {
     }
 
     /// The offsets of stored and kept elements with equal signatures.
-    fn proposals(&self, sides: &[Elements; 2], by: Likeness) -> Vec<(usize, usize)> {
+    fn proposals(&self, sides: &[Elements; 2], by: SignatureKind) -> Vec<(usize, usize)> {
         let [stored, kept] = self.signatures(sides, by);
         let mut kept = Vec::from_iter(kept.into_iter().zip(&sides[1].offsets));
         let mut stored = Vec::from_iter(stored.into_iter().zip(&sides[0].offsets));

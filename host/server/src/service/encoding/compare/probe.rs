@@ -15,7 +15,7 @@ use crate::service::encoding::reader::Reread;
 use crate::service::fingerprint::{Fingerprint, Hasher};
 
 pub struct Probes {
-    /// That of the value as it has decoded.
+    /// The fingerprint of the value as it was decoded.
     fingerprint: Fingerprint,
     reread: Reread,
     /// The answer to each question in each context.
@@ -131,8 +131,8 @@ impl<'a> Walk<'a> {
     /// The first stored name with this text, at the end of a path.
     fn find(&self, item: Item<'a>, path: &[Field<'a>], name: &str) -> Option<Item<'a>> {
         let Head::Map(_) = item.head() else {
-            let is_it = path.is_empty() && self.stored.name(item) == Some(name);
-            return is_it
+            let is_match = path.is_empty() && self.stored.name(item) == Some(name);
+            return is_match
                 .then_some(item)
                 .or_else(|| item.parts().find_map(|it| self.find(it, path, name)));
         };

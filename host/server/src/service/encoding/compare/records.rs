@@ -82,8 +82,8 @@ impl<'a> Walk<'a> {
     fn flattened(&mut self, gone: &mut Vec<Field<'a>>, data: &mut Elements) -> Outcome {
         let whole = self.kept.value;
         for field in std::mem::take(gone) {
-            let is_it = |at: &usize| whole.part_at(*at).bytes == field.key.bytes;
-            let Some(index) = data.offsets.iter().position(is_it) else {
+            let is_match = |at: &usize| whole.part_at(*at).bytes == field.key.bytes;
+            let Some(index) = data.offsets.iter().position(is_match) else {
                 gone.push(field);
                 continue;
             };
@@ -111,24 +111,25 @@ impl<'a> Walk<'a> {
     fn gone(&mut self, gone: Vec<Field<'a>>, mut fields: Vec<Kept<'a>>) -> Outcome {
         let (mut missing, mut has_unlisted, mut names_record) = (Vec::new(), false, false);
         for field in gone {
-            let (is_excused, is_converted) = self.enter(&field, |walk| {
-                let is_excused =
+            let (may_be_dropped, is_converted) = self.enter(&field, |walk| {
+                let may_be_dropped =
                     walk.stored.is_default(field.key) || walk.rules.retires(&walk.place);
-                if !is_excused {
+                if !may_be_dropped {
                     walk.check_field_is_read()?;
                 }
-                Ok((is_excused, walk.rules.converts(&walk.place)))
+                Ok((may_be_dropped, walk.rules.converts(&walk.place)))
             })?;
             // An empty value or a zero may be left out by `skip_serializing_if`.
-            if !is_excused && !self.take_alias(&field, &mut fields) && !self.is_skipped(&field) {
-                // A key that may be data makes a poor entry.
+            if !may_be_dropped && !self.take_alias(&field, &mut fields) && !self.is_skipped(&field)
+            {
+                // A key that may be data is unsuitable as an entry of a list.
                 let is_noted = self.stored.field(field.key).is_some();
                 names_record |= !is_converted && (!is_noted || has_unlisted);
                 has_unlisted |= !is_converted;
                 missing.push(field);
             }
         }
-        // One entry should do for one conversion.
+        // One list entry should cover one conversion.
         if names_record && !self.is_converted && !self.is_own() {
             return self.lose(Lost::Value);
         }

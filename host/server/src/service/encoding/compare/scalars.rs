@@ -65,7 +65,7 @@ impl<'a> Walk<'a> {
         self.differs(Lost::Value, stored, &[kept])
     }
 
-    /// Whether a difference may be that of a sign, which only the fine print of a writer vouches for.
+    /// Whether a difference may be that of a sign, which only a writer's detail hash covers.
     pub(super) fn may_be_sign(&self, stored: Item<'a>, kept: &[Item<'a>]) -> bool {
         let is_wide = |item| wide_bits(item).is_some();
         !self.stored.extent.has_hints() && kept.iter().any(|it| is_wide(*it) != is_wide(stored))

@@ -13,7 +13,7 @@ use crate::service::walker::Order;
 
 /// What equal signatures have in common.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Likeness {
+pub enum SignatureKind {
     /// The bytes of the element or the key.
     Bytes,
     /// The scalars, and the keys and positions that lead to each.
@@ -37,24 +37,24 @@ type Slot = (usize, u64);
 
 impl Walk<'_> {
     /// A feature counts only if both sides have it equally often, which leaves out a new field.
-    pub(super) fn signatures(&self, sides: &[Elements; 2], by: Likeness) -> [Vec<u64>; 2] {
+    pub(super) fn signatures(&self, sides: &[Elements; 2], by: SignatureKind) -> [Vec<u64>; 2] {
         let documents = [self.stored, self.kept];
         let parts = |side: usize, at: usize| sides[side].parts(documents[side].value, at);
         let each = |side: usize| sides[side].offsets.iter().copied();
-        if by == Likeness::Bytes {
+        if by == SignatureKind::Bytes {
             let bytes = |side: usize, at| hash_bytes(documents[side].value.part_at(at).bytes);
             return [0, 1].map(|side| each(side).map(|at| bytes(side, at)).collect());
         }
         let mut layout =
             Layout { rules: self.rules, keys: Default::default(), sets: HashSet::new() };
-        for side in [0, 1].into_iter().filter(|_| by == Likeness::Places) {
+        for side in [0, 1].into_iter().filter(|_| by == SignatureKind::Places) {
             let all = each(side).flat_map(|at| parts(side, at));
             all.for_each(|part| layout.learn(side, documents[side], part, (0, 0)));
         }
         let features = |side: usize, at: usize| {
             let mut features = Vec::new();
             for (part, path) in parts(side, at).zip(0..) {
-                if by == Likeness::Places {
+                if by == SignatureKind::Places {
                     layout.features(
                         documents[side],
                         part,
@@ -67,7 +67,7 @@ impl Walk<'_> {
                     features.extend(part.scalars().filter_map(hash));
                 }
             }
-            if by == Likeness::Neighbours {
+            if by == SignatureKind::Neighbours {
                 let mut last = 0;
                 for it in &mut features {
                     *it = mix(std::mem::replace(&mut last, *it), *it);
