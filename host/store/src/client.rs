@@ -114,10 +114,10 @@ impl Client {
     }
 
     /// Sets a callback that gets the bytes of a long value transferred so far, and its total.
-    pub fn on_progress(&mut self, told: impl FnMut(usize, usize) + Send + 'static) {
-        self.progress = Progress::new(told);
+    pub fn on_progress(&mut self, callback: impl FnMut(usize, usize) + Send + 'static) {
+        self.progress = Progress::new(callback);
         let progress = self.progress.clone();
-        self.session.on_progress(move |done, all| progress.tell(done, all));
+        self.session.on_progress(move |done, all| progress.report(done, all));
     }
 
     /// Applies all operations of a change in order if all its conditions hold, and otherwise none.

@@ -19,7 +19,7 @@ pub fn milliseconds(span: Duration) -> u64 {
 
 /// The part of a span that the client can rely on, if its clock is 1 % slow and the cluster's 1 %
 /// fast.
-pub fn counted_on(span: Duration) -> Duration {
+pub fn without_drift(span: Duration) -> Duration {
     span / 100 * 98
 }
 

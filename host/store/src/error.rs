@@ -79,7 +79,7 @@ impl StoreError {
 
 /// The failure of a request for which the operating system has refused something, such as a socket.
 /// Like an outage, that may pass.
-pub(crate) fn lacking(what: &str, error: impl fmt::Display) -> Failure {
+pub(crate) fn os_failure(what: &str, error: impl fmt::Display) -> Failure {
     Failure::refused(format!("cannot get {what}: {error}"))
 }
 

@@ -15,7 +15,7 @@ use coracle_server::{Failure, Reason, Session, Versions};
 use serde::Serialize;
 
 use crate::client::{Resources, another, resources};
-use crate::error::lacking;
+use crate::error::os_failure;
 use crate::lock::Line;
 use crate::memory::Shortage;
 use crate::{Client, StoreError, Usage};
@@ -162,9 +162,9 @@ pub fn check(client: &mut Client, limit: Duration) -> Health {
         let client = other.as_mut().unwrap_or(client);
         if let Err(error) = health.read_store(client) {
             let has_timed_out = client.session().cause().is_some();
-            let is_no_store =
+            let is_other_service =
                 matches!(&error, StoreError::Failure(it) if it.reason() == Reason::OtherService);
-            if !is_no_store {
+            if !is_other_service {
                 health.problems.push(judge::read_problem(&error, has_timed_out));
             }
         }
@@ -172,7 +172,7 @@ pub fn check(client: &mut Client, limit: Duration) -> Health {
     if let Some(usage) = health.store {
         health.problems.extend(shortages(client.session(), &observed, usage, limit));
     }
-    health.concluded()
+    health.with_verdict()
 }
 
 /// A client of the servers that can answer a read, if this session has one that is catching up. Reads
@@ -182,7 +182,7 @@ fn client_of_ready_servers(
     observed: &Observed,
 ) -> Result<Option<Client>, StoreError> {
     let is_given = |at: &SocketAddr| session.servers().iter().any(|it| it.address == *at);
-    let mut given = observed.told.iter().filter(|(at, _)| is_given(at));
+    let mut given = observed.answers.iter().filter(|(at, _)| is_given(at));
     let is_needed = given.any(|(_, status)| status.condition == Condition::CatchingUp);
     let ready: Vec<_> = ready_servers(observed).map(|(_, at)| server(at)).collect();
     (is_needed && !ready.is_empty()).then(|| another(session, &ready).map(Client::new)).transpose()
@@ -199,7 +199,7 @@ fn ready_servers(observed: &Observed) -> impl Iterator<Item = (NodeId, SocketAdd
 fn stall(session: &mut Session, observed: &Observed, limit: Duration) -> Option<Problem> {
     let first =
         observed.leader().filter(|it| it.role == RoleName::Leader && it.last.index > it.commit)?;
-    let (at, _) = observed.told.iter().find(|(_, status)| status == first)?;
+    let (at, _) = observed.answers.iter().find(|(_, status)| status == first)?;
     let deadline = session.now().saturating_add(limit);
     loop {
         let (_, status) = session.statuses_at([*at], limit).pop()?;
@@ -223,7 +223,7 @@ fn shortages(
     limit: Duration,
 ) -> Vec<Problem> {
     let problem = |(id, at): (NodeId, SocketAddr)| {
-        // Silence is a problem of another kind, and boards cannot tell.
+        // Silent members are reported elsewhere, and boards do not report their memory.
         let asked = resources_at(session, at, limit);
         let asked =
             asked.inspect_err(|why| log::debug!("the memory of node {id} is unknown: {why}"));
@@ -260,21 +260,22 @@ fn observe(session: &mut Session, limit: Duration) -> Result<Observed, Failure> 
     let list = session.listing(limit)?.list;
     let members = list.members.iter().filter_map(|member| place(&member.address));
     let servers = session.servers().iter().map(|server| server.address);
-    let mut told = session.statuses_at(members.chain(servers), limit);
-    let senders = told.iter().filter_map(|(_, it)| place(&it.outsiders.other_cluster?));
+    let mut answers = session.statuses_at(members.chain(servers), limit);
+    let senders = answers.iter().filter_map(|(_, it)| place(&it.outsiders.other_cluster?));
     let unasked: Vec<_> =
-        senders.filter(|sender| told.iter().all(|(at, _)| at != sender)).collect();
-    let strays = if unasked.is_empty() { Vec::new() } else { session.statuses_at(unasked, limit) };
-    let statuses = told.iter().map(|(_, status)| *status).collect();
-    told.extend(strays);
+        senders.filter(|sender| answers.iter().all(|(at, _)| at != sender)).collect();
+    let outside_answers =
+        if unasked.is_empty() { Vec::new() } else { session.statuses_at(unasked, limit) };
+    let statuses = answers.iter().map(|(_, status)| *status).collect();
+    answers.extend(outside_answers);
     let mut observed =
-        Observed { members: list.members, statuses, told: told.clone(), peers: Vec::new() };
+        Observed { members: list.members, statuses, answers: answers.clone(), peers: Vec::new() };
     let leader = observed.leader().filter(|leader| leader.role == RoleName::Leader);
     // Before a cluster has formed, any node knows which others it waits for.
     let source = leader.or(observed.statuses.first().filter(|_| observed.members.is_empty()));
     let is_source = |(_, status): &&(SocketAddr, Status)| Some(status) == source;
-    if let Some((address, _)) = told.iter().find(is_source) {
-        let failure = |error| lacking("another socket", error);
+    if let Some((address, _)) = answers.iter().find(is_source) {
+        let failure = |error| os_failure("another socket", error);
         let peers = session.with_servers(&[server(*address)]).map_err(failure)?.peers();
         // Without them, members that only the leader reaches count as down.
         observed.peers = peers.inspect_err(|why| log::warn!("no peers: {why}")).unwrap_or_default();
@@ -288,13 +289,13 @@ impl Health {
     pub fn unknown(reason: String) -> Self {
         let problem = Problem::of(Diagnosis::NoAnswer, reason);
         let summary = "the cluster cannot be asked".to_owned();
-        Self { summary, problems: vec![problem], ..Self::default() }.concluded()
+        Self { summary, problems: vec![problem], ..Self::default() }.with_verdict()
     }
 
     /// Adds a problem that the caller has found, and updates the verdict.
     pub fn add_problem(&mut self, problem: Problem) {
         self.problems.push(problem);
-        *self = std::mem::take(self).concluded();
+        *self = std::mem::take(self).with_verdict();
     }
 
     fn read_store(&mut self, client: &mut Client) -> Result<(), StoreError> {
@@ -309,7 +310,7 @@ impl Health {
         Ok(())
     }
 
-    fn concluded(mut self) -> Self {
+    fn with_verdict(mut self) -> Self {
         self.problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
         self.verdict = self.problems.first().map_or(Severity::Ok, |problem| problem.severity);
         self

@@ -30,7 +30,7 @@ use std::time::Duration;
 use coracle_server::internal::SessionInternals;
 
 use crate::client::clock;
-use crate::error::lacking;
+use crate::error::os_failure;
 use crate::shared::Shared;
 use crate::{Change, Client, StoreError};
 
@@ -104,10 +104,14 @@ impl Client {
     ///
     /// # Errors
     /// If the name is invalid, or the cluster does not answer.
-    pub fn stand_in_line(&mut self, name: &str, wish: &LockOptions) -> Result<Place, StoreError> {
-        let (driver, watcher) = self.lock_driver(name, wish)?;
+    pub fn stand_in_line(
+        &mut self,
+        name: &str,
+        options: &LockOptions,
+    ) -> Result<Place, StoreError> {
+        let (driver, watcher) = self.lock_driver(name, options)?;
         let shared = Arc::clone(&driver.shared);
-        let failure = |error| lacking("a thread for the lock", error);
+        let failure = |error| os_failure("a thread for the lock", error);
         let builder = |part: &str| thread::Builder::new().name(format!("{part} {name}"));
         if let Some(watcher) = watcher {
             // It exits on its own soon after the driver.
@@ -125,18 +129,18 @@ impl Client {
     pub fn lock_driver(
         &mut self,
         name: &str,
-        wish: &LockOptions,
+        options: &LockOptions,
     ) -> Result<(Driver, Option<Watcher>), StoreError> {
-        let contender = wish.contender(name, self.session().random())?;
+        let contender = options.contender(name, self.session().random())?;
         self.need_versions()?;
         let mut session = self.another()?;
-        if wish.span > DEFAULT_HOLD {
+        if options.span > DEFAULT_HOLD {
             // Traffic matters more than latency here, so retry rarely and watch nothing.
             session.pace(PACE, PACE);
             return Ok((Driver::new(session, contender), None));
         }
         let driver = Driver::new(session, contender);
-        let watcher = Watcher::new(self.another()?, Arc::clone(&driver.shared), wish.span);
+        let watcher = Watcher::new(self.another()?, Arc::clone(&driver.shared), options.span);
         Ok((driver, Some(watcher)))
     }
 }

@@ -53,7 +53,7 @@ use snapshot::Frozen;
 pub const INIT_BYTES: usize = 2048;
 
 /// The default capacity of a store.
-pub const STANDARD_CAPACITY: Capacity = legacy::FIRST_CAPACITY;
+pub const STANDARD_CAPACITY: Capacity = legacy::LEVEL_1_CAPACITY;
 
 /// The store's state machine: keys with versions, conditions, expiry and leases, plus a replicated
 /// integer and an adder.
@@ -96,7 +96,7 @@ pub struct Store {
     exports: Exports,
     receipts: Receipts,
     /// Whether the last write that this node has admitted came close to the capacity of level 1.
-    is_cramped: bool,
+    is_nearly_full: bool,
     /// The buffer for the lease list in the leader's own commands.
     errand: Vec<u8>,
 }
@@ -119,7 +119,7 @@ impl Store {
             function: Affine::new(),
             records: Records::default(),
             uploads: Uploads::default(),
-            capacity: legacy::FIRST_CAPACITY,
+            capacity: legacy::LEVEL_1_CAPACITY,
             origin: 0,
             has_level_3: false,
             tracking: None,
@@ -129,7 +129,7 @@ impl Store {
             renewals: Renewals::default(),
             exports: Exports::default(),
             receipts: Receipts::default(),
-            is_cramped: false,
+            is_nearly_full: false,
             errand: Vec::new(),
         }
     }
@@ -189,7 +189,7 @@ impl Store {
 
     /// Whether the writes in flight may exceed level 1, while this node is configured for more.
     fn outgrows_first_level(&self) -> bool {
-        let Capacity { keys, bytes } = legacy::FIRST_CAPACITY;
+        let Capacity { keys, bytes } = legacy::LEVEL_1_CAPACITY;
         self.wanted().keys > keys && self.len() as u64 >= keys - keys / 16
             || self.wanted().bytes > bytes && self.used_bytes() >= bytes - bytes / 16
     }
@@ -316,7 +316,7 @@ impl StateMachine for Store {
             Query::Changes { key, is_prefix, from } => {
                 self.changes(key.as_ref(), *is_prefix, *from)
             }
-            Query::Renew(lease) => Answer::Lease(self.assured_span(*lease)),
+            Query::Renew(lease) => Answer::Lease(self.guaranteed_span(*lease)),
             Query::TimeLeft(lease) => Answer::Lease(self.renewals.left(*lease, self.era.time())),
             Query::Usage => Answer::Usage {
                 used: Capacity { keys: self.len() as u64, bytes: self.used_bytes() },
@@ -379,7 +379,7 @@ impl StateMachine for Store {
             return !self.may_have_small_member();
         }
         if matches!(command, Command::Set { .. }) && !self.has_versions() {
-            self.is_cramped = self.outgrows_first_level();
+            self.is_nearly_full = self.outgrows_first_level();
         }
         command.lock_leases().for_each(|lease| self.renewals.protect(lease));
         let Command::Release(id) = command else { return true };
@@ -396,10 +396,10 @@ impl StateMachine for Store {
         if !self.records.leases().is_empty() {
             return 3;
         }
-        let Capacity { keys, bytes } = legacy::FIRST_CAPACITY;
+        let Capacity { keys, bytes } = legacy::LEVEL_1_CAPACITY;
         // Until the capacity is agreed, a smaller member would stop at commands that others accept.
         let is_smaller = self.wanted().keys < keys || self.wanted().bytes < bytes;
-        if is_smaller || self.is_cramped { 2 } else { 1 }
+        if is_smaller || self.is_nearly_full { 2 } else { 1 }
     }
 
     fn advance(&mut self, moment: Moment) {

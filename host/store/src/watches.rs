@@ -57,13 +57,13 @@ impl Questions<Store> for Watches {
             // The answer moves the cursor to where a member that got that snapshot can continue.
             return false;
         }
-        let has_none = match store.query(query) {
+        let has_no_changes = match store.query(query) {
             Answer::Changes { has_more, changes, .. } => !has_more && changes.is_empty(),
             _ => false,
         };
         let history = store.history();
         let (begin, kept) = (history.number_at(*from), history.end());
-        if !has_none {
+        if !has_no_changes {
             return false;
         }
         if self.waiting.is_empty() {
@@ -97,7 +97,7 @@ impl Questions<Store> for Watches {
 
     fn look(&mut self, store: &Store, ready: &mut Vec<u64>) {
         let history = store.history();
-        let told = ready.len();
+        let earlier_count = ready.len();
         if self.next < history.first() && !self.waiting.is_empty() {
             // Changes left the history before they were matched.
             ready.extend(self.waiting.keys());
@@ -120,7 +120,7 @@ impl Questions<Store> for Watches {
             ready.extend(old.map(|(_, question)| *question));
         }
         self.next = history.end();
-        let mut unique = ready.split_off(told);
+        let mut unique = ready.split_off(earlier_count);
         unique.sort_unstable();
         unique.dedup();
         for question in unique {
@@ -145,9 +145,9 @@ impl Watches {
             let (prefix, questions) = self.prefixes.range::<[u8], _>(range).next_back()?;
             let common = iter::zip(&**prefix, key).take_while(|(left, right)| left == right);
             let common = &key[..common.count()];
-            let is_meant = common.len() == prefix.len();
-            bound = if is_meant { Bound::Excluded(common) } else { Bound::Included(common) };
-            Some((is_meant && is_listed(key, prefix)).then_some(questions))
+            let is_match = common.len() == prefix.len();
+            bound = if is_match { Bound::Excluded(common) } else { Bound::Included(common) };
+            Some((is_match && is_listed(key, prefix)).then_some(questions))
         })
     }
 

@@ -70,7 +70,7 @@ impl Download {
     fn run(mut self, progress: &Progress) -> Result<Backup, String> {
         let (length, checksum) = self.begin()?;
         let backup = self.fetch(length, checksum, progress);
-        self.session.limit(FAREWELL);
+        self.session.limit(RELEASE_TIMEOUT);
         if let Err(why) = self.ask_once(BackupStep::End) {
             debug!("the node will free the backup when it expires: {why}");
         }
@@ -81,7 +81,7 @@ impl Download {
     fn begin(&mut self) -> Result<(u64, u32), String> {
         let deadline = self.session.now() + BUSY_LIMIT;
         loop {
-            match self.ask_patiently(BackupStep::Begin).map_err(reason)? {
+            match self.ask_with_retries(BackupStep::Begin).map_err(reason)? {
                 Reply::Other(BackupReply::Ready { length, checksum }) => {
                     return Ok((length, checksum));
                 }
@@ -123,11 +123,11 @@ impl Download {
         while done < length {
             let wanted = most.min(length - done);
             let bytes = u32::try_from(wanted).unwrap_or(BACKUP_CHUNK_BYTES);
-            match self.ask_patiently(BackupStep::Read { offset: done as u64, bytes }) {
+            match self.ask_with_retries(BackupStep::Read { offset: done as u64, bytes }) {
                 Ok(Reply::Chunk(chunk)) if chunk.len() == wanted => {
                     file.extend_from_slice(&chunk);
                     done += wanted;
-                    progress.tell(done, length);
+                    progress.report(done, length);
                 }
                 Ok(other) => return Err(explain(&other)),
                 Err(error) => {
@@ -141,7 +141,7 @@ impl Download {
     }
 
     /// Retries after a timeout, as during an election.
-    fn ask_patiently(&mut self, step: BackupStep) -> Result<Reply, StoreError> {
+    fn ask_with_retries(&mut self, step: BackupStep) -> Result<Reply, StoreError> {
         for _ in 1..TIMEOUTS {
             match self.ask_once(step) {
                 Err(StoreError::Failure(_)) if self.session.refused_length().is_none() => {}
@@ -185,9 +185,10 @@ const TIMEOUTS: u32 = 3;
 /// The size of an answer without its chunk.
 const CHUNK_OVERHEAD: usize = 8;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Longer than a node takes to notice that another download is abandoned.
+/// How long to wait for a busy node: longer than a node takes to notice that another download is
+/// abandoned.
 const BUSY_LIMIT: Duration = Duration::from_secs(10);
 /// A node whose port is closed has lost its image.
 const CLOSED_PORT: Duration = Duration::from_millis(100);
 /// How long to wait for the node to confirm that the image is freed.
-const FAREWELL: Duration = Duration::from_millis(300);
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(300);

@@ -21,7 +21,7 @@ impl Fallback {
     }
 
     pub(super) fn begin(&mut self, session: &Session) {
-        self.until = session.now().saturating_add(MEMORY);
+        self.until = session.now().saturating_add(FALLBACK_DURATION);
     }
 
     /// Sends the `long` query, or the `short` one if the node cannot answer that.
@@ -42,4 +42,4 @@ impl Fallback {
     }
 }
 
-const MEMORY: Duration = Duration::from_secs(60);
+const FALLBACK_DURATION: Duration = Duration::from_secs(60);

@@ -11,7 +11,7 @@ use coracle_server::internal::SessionInternals;
 
 use super::clock::now;
 use super::{Client, StoreError, Until, complete, operations};
-use crate::error::lacking;
+use crate::error::os_failure;
 use crate::shared::Shared;
 
 /// A lease that a background thread keeps alive. Dropping it revokes the lease and deletes its keys.
@@ -77,7 +77,7 @@ impl Client {
         let thread = thread::Builder::new()
             .name(format!("lease {}", id.0))
             .spawn(move || keeper.run())
-            .map_err(|error| lacking("a thread for the lease", error))?;
+            .map_err(|error| os_failure("a thread for the lease", error))?;
         Ok(Some(LeaseGuard { id, shared, thread: Some(thread) }))
     }
 
@@ -220,7 +220,7 @@ impl LeaseKeeper {
             }
             // Retry soon, since there may be a new leader.
             Err(StoreError::Failure(_)) => {
-                self.renew_at = now.saturating_add(AGAIN.min(self.interval));
+                self.renew_at = now.saturating_add(RETRY_DELAY.min(self.interval));
             }
             Ok(None) | Err(_) => {
                 self.has_ended = true;
@@ -264,4 +264,4 @@ const RENEWALS: u32 = 5;
 const MIN_RENEWAL_TIMEOUT: Duration = Duration::from_millis(600);
 const MAX_RENEWAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The delay before retrying a renewal.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);

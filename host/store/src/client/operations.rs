@@ -8,7 +8,7 @@ use coracle_machines::store::{Command, LeaseId};
 
 use super::Until;
 use super::transport::{CommandError, Committed, Renewal, Request, Transport};
-use crate::encoding::{counted_on, encode};
+use crate::encoding::{encode, without_drift};
 use crate::numbers::{has_offset, lease_id, lease_index};
 use crate::{Applied, Change, StoreError, direct};
 
@@ -81,7 +81,7 @@ pub async fn renew(
     if epoch != assumed {
         return Err(StoreError::FormedAnew);
     }
-    let until = |span: Duration| (Until(sent.saturating_add(counted_on(span))), span);
+    let until = |span: Duration| (Until(sent.saturating_add(without_drift(span))), span);
     Ok(span.map(Duration::from_millis).map(until))
 }
 

@@ -14,7 +14,7 @@ impl Progress {
     }
 
     /// Reports the bytes transferred so far, and their total.
-    pub(super) fn tell(&self, done: usize, all: usize) {
+    pub(super) fn report(&self, done: usize, all: usize) {
         if let Some(callback) = &self.0 {
             callback.lock().unwrap_or_else(PoisonError::into_inner)(done, all);
         }

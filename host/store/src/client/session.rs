@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::transport::{CommandError, Committed, Renewal, Request, Transport};
 use super::{Client, Reader};
-use crate::error::lacking;
+use crate::error::os_failure;
 use crate::{StoreError, direct};
 
 impl Transport for Client {
@@ -131,5 +131,5 @@ pub(crate) fn another(
     session: &Session,
     servers: &[Server<SocketAddr>],
 ) -> Result<Session, StoreError> {
-    Ok(session.with_servers(servers).map_err(|error| lacking("another socket", error))?)
+    Ok(session.with_servers(servers).map_err(|error| os_failure("another socket", error))?)
 }

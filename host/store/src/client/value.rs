@@ -85,7 +85,7 @@ fn complete<'k>(
     progress: &Progress,
 ) -> Result<Option<Found>, StoreError> {
     while found.value.len() < length {
-        progress.tell(found.value.len(), length);
+        progress.report(found.value.len(), length);
         let offset = u32::try_from(found.value.len()).unwrap_or(u32::MAX);
         let more = ask(session, &rest(offset, found.version), piece)?;
         let Some((more, _)) = more.filter(|(more, _)| found.is_continued_by(more)) else {

@@ -18,8 +18,9 @@ pub struct Observed {
     pub members: Vec<coracle::Member>,
     /// The statuses of all nodes that answered, which need not be members.
     pub statuses: Vec<Status>,
-    /// These with their addresses, and the nodes of other clusters that send to them.
-    pub told: Vec<(SocketAddr, Status)>,
+    /// All statuses with their addresses, including those of other clusters' nodes that send to
+    /// these.
+    pub answers: Vec<(SocketAddr, Status)>,
     /// The leader's view of the others, if it was reachable. Without a cluster, that of any node.
     pub peers: Vec<PeerStatus>,
 }
@@ -58,7 +59,7 @@ impl Observed {
         let has_majority = halves
             .iter()
             .all(|half| 2 * voters(*half).filter(|(_, it)| it.up).count() > voters(*half).count());
-        // A follower's word counts even without a majority in sight: this machine may be cut off.
+        // A follower's report counts even if no majority answers: this machine may be cut off.
         let leader = self.leader().filter(|it| has_majority || it.role != RoleName::Leader);
         let survives = halves.map(|half| self.survives(&voters(half).collect::<Vec<_>>()));
         let mut health = Health {
@@ -69,9 +70,9 @@ impl Observed {
             ..Health::default()
         };
         health.problems = self.other_clusters();
-        let has_rival = !health.problems.is_empty();
+        let has_other_cluster = !health.problems.is_empty();
         if leader.is_none() {
-            health.problems.push(self.no_leader(has_rival));
+            health.problems.push(self.no_leader(has_other_cluster));
         } else if has_majority {
             health.problems.extend(
                 halves.iter().find_map(|half| self.no_writes(&voters(*half).collect::<Vec<_>>())),
@@ -79,7 +80,8 @@ impl Observed {
         }
         for (listed, member) in both() {
             let problems = self.problems_of(listed, member, health.leader).into_iter();
-            let is_new = |problem: &Problem| !has_rival || !problem.is(Diagnosis::OtherCluster);
+            let is_new =
+                |problem: &Problem| !has_other_cluster || !problem.is(Diagnosis::OtherCluster);
             health.problems.extend(problems.filter(is_new));
         }
         health.problems.extend(differences(&members));
@@ -193,9 +195,9 @@ impl Observed {
         self.statuses.iter().any(|it| it.outsiders.other_key == Some(id))
     }
 
-    fn no_leader(&self, has_rival: bool) -> Problem {
+    fn no_leader(&self, has_other_cluster: bool) -> Problem {
         let cause = Cause::of(&self.members, &self.statuses).unwrap_or(Cause::NoLeader);
-        let diagnosis = if has_rival {
+        let diagnosis = if has_other_cluster {
             Diagnosis::OtherClusterLeads
         } else if self.members.iter().any(|listed| self.has_other_key(listed.member.id)) {
             Diagnosis::VotersHaveOtherKey

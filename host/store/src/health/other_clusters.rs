@@ -18,15 +18,19 @@ impl Observed {
 
     /// A problem for each other cluster that has a leader.
     pub fn other_clusters(&self) -> Vec<Problem> {
-        let serving = self.told.iter().filter(|(_, it)| self.is_foreign(it) && it.leader.is_some());
+        let serving =
+            self.answers.iter().filter(|(_, it)| self.is_foreign(it) && it.leader.is_some());
         let mut serving: Vec<_> = serving.collect();
         // The last of each epoch stays, and a witness knows no commit index.
         serving.sort_by_key(|(_, it)| it.commit);
-        let each: BTreeMap<_, _> = serving.into_iter().map(|told| (told.1.epoch.0, told)).collect();
-        each.into_values().filter_map(|(at, theirs)| self.tell_apart(*at, theirs)).collect()
+        let each: BTreeMap<_, _> =
+            serving.into_iter().map(|answer| (answer.1.epoch.0, answer)).collect();
+        each.into_values()
+            .filter_map(|(at, theirs)| self.other_cluster_problem(*at, theirs))
+            .collect()
     }
 
-    fn tell_apart(&self, at: SocketAddr, theirs: &Status) -> Option<Problem> {
+    fn other_cluster_problem(&self, at: SocketAddr, theirs: &Status) -> Option<Problem> {
         let ours = self.newest()?;
         let state = match self.leader() {
             Some(_) => "two clusters serve",

@@ -51,9 +51,9 @@ fn judged(count: u16, fault: impl FnOnce(&mut Observed)) -> String {
     };
     let members = (1..=count).map(member).collect();
     let statuses = (1..=count).map(status).collect();
-    let mut observed = Observed { members, statuses, told: Vec::new(), peers: Vec::new() };
+    let mut observed = Observed { members, statuses, answers: Vec::new(), peers: Vec::new() };
     fault(&mut observed);
-    let health = observed.judge().concluded();
+    let health = observed.judge().with_verdict();
     let kinds: Vec<_> = health.problems.iter().map(|problem| problem.kind).collect();
     format!("{} {} {}", health.verdict, health.survives, kinds.join(" ")).trim_end().to_owned()
 }

@@ -55,7 +55,7 @@ impl fmt::Display for Member {
             write!(f, ", {}", self.part)?;
         }
         match self.behind {
-            // The indexes that a restore skips are no entries.
+            // The indexes that a restore skips do not count as entries.
             Some(DISTANT..) => f.write_str(", waits for a snapshot"),
             Some(behind @ LAGGING..) => write!(f, ", {behind} entries behind"),
             Some(_) | None => Ok(()),

@@ -18,7 +18,7 @@ use coracle_server::{Failure, Handle, Pending};
 use super::backlog::{Backlog, Entry};
 use super::inbox::{Fetched, Inbox};
 use super::{LocalMember, lock};
-use crate::error::lacking;
+use crate::error::os_failure;
 use crate::machine::Changes;
 use crate::watch_index::WatchIndex;
 use crate::{Store, StoreError};
@@ -41,7 +41,7 @@ pub(super) struct Feed {
 }
 
 /// The new changes, and the history that watches have asked for; `None` if the epoch has ended.
-type Looked = Option<(Backlog, Vec<(Result<Changes, u64>, Arc<Subscription>)>)>;
+type Polled = Option<(Backlog, Vec<(Result<Changes, u64>, Arc<Subscription>)>)>;
 
 /// The part of a watch that the feed shares.
 #[derive(Debug)]
@@ -96,7 +96,7 @@ impl Feed {
         thread::Builder::new()
             .name("watches".to_owned())
             .spawn(move || run(&weak, &member, &signals))
-            .map_err(|error| lacking("a thread for watches", error))?;
+            .map_err(|error| os_failure("a thread for watches", error))?;
         Ok(feed)
     }
 
@@ -140,8 +140,8 @@ impl Feed {
             && lock(signals).try_recv().is_ok()
         {
             let feed = Arc::clone(self);
-            self.look(member).then(move |looked| {
-                if let Err(error) = feed.distribute(looked) {
+            self.look(member).then(move |polled| {
+                if let Err(error) = feed.distribute(polled) {
                     feed.fail(&error);
                 }
             });
@@ -150,7 +150,7 @@ impl Feed {
 
     /// Reads the new changes and some watches' history from one state of the store, so that a
     /// watch that catches up joins the live changes without a gap.
-    fn look(&self, member: &Handle<Store>) -> Pending<Looked> {
+    fn look(&self, member: &Handle<Store>) -> Pending<Polled> {
         let (epoch, backlog, batch) = (self.epoch, Arc::clone(&self.backlog), self.take_fetches());
         member.begin_look(move |node| {
             let store = node.machine();
@@ -164,8 +164,8 @@ impl Feed {
         })
     }
 
-    fn distribute(&self, looked: Result<Looked, Failure>) -> Result<(), StoreError> {
-        let (live, fetched) = looked?.ok_or(StoreError::FormedAnew)?;
+    fn distribute(&self, polled: Result<Polled, Failure>) -> Result<(), StoreError> {
+        let (live, fetched) = polled?.ok_or(StoreError::FormedAnew)?;
         live.entries.iter().for_each(|entry| self.dispatch(entry));
         if let Some(missed) = live.missed {
             // Each watch finds out whether that affects it.
@@ -217,7 +217,7 @@ fn run(feed: &Weak<Feed>, member: &Handle<Store>, signals: &Receiver<()>) {
     let mut checked = Instant::now();
     let confirmed = Arc::new(Mutex::new(checked));
     loop {
-        // A timeout is as good as a signal: it only leads to another look.
+        // A timeout is as good as a signal: it only leads to another poll.
         let _signal = signals.recv_timeout(CHECK_INTERVAL.saturating_sub(checked.elapsed()));
         let Some(feed) = feed.upgrade() else { return };
         if let Err(error) = feed.distribute(feed.look(member).wait()) {

@@ -152,10 +152,10 @@ impl Contender {
     /// Returns the next action. Any outstanding request is abandoned.
     pub fn next(&mut self, now: Duration) -> Next {
         if let Some(step) = self.asked.take() {
-            self.on_trouble(step, now);
+            self.on_failure(step, now);
         }
         self.expire(now);
-        self.go_on_leaving(now);
+        self.continue_leaving(now);
         let pause = self.pause_until.saturating_sub(now);
         let command = |command: &Command<'_>| Ask::Command(encode(command));
         let (step, ask, longest) = match &self.phase {
@@ -204,7 +204,7 @@ impl Contender {
             (_, Ok(Reply::Applied(index, response)), _) => {
                 self.on_applied(step, index, response, now);
             }
-            _ => self.on_trouble(step, now),
+            _ => self.on_failure(step, now),
         }
     }
 
@@ -279,7 +279,7 @@ impl Contender {
         };
     }
 
-    fn go_on_leaving(&mut self, now: Duration) {
+    fn continue_leaving(&mut self, now: Duration) {
         if !self.is_leaving {
             return;
         }
@@ -332,7 +332,7 @@ impl Contender {
         self.pause_until = now.saturating_add(self.span);
     }
 
-    fn on_trouble(&mut self, step: Step, now: Duration) {
+    fn on_failure(&mut self, step: Step, now: Duration) {
         if let (Step::Begin, Some(refusal)) = (step, self.overflow) {
             return self.back_off(refusal, now);
         }
@@ -341,12 +341,12 @@ impl Contender {
             // The place may exist, or may still be created.
             (Step::Join, Phase::Join(_, key)) => Phase::Clear(key),
             (Step::InLine(topic), Phase::InLine(mut place)) => {
-                place.on_trouble(topic, now);
+                place.on_failure(topic, now);
                 Phase::InLine(place)
             }
             (_, phase) => phase,
         };
-        self.pause_until = now.saturating_add(AGAIN);
+        self.pause_until = now.saturating_add(RETRY_DELAY);
     }
 }
 
@@ -359,6 +359,6 @@ pub const LONGEST_HOLD: Duration = Duration::from_secs(60);
 /// Renewals per span.
 pub(super) const RENEWALS: u32 = 5;
 /// The delay before retrying a request.
-pub(super) const AGAIN: Duration = Duration::from_millis(100);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The step between a contender's place numbers: 2^64 divided by the golden ratio.
 const STRIDE: u64 = 0x9e37_79b9_7f4a_7c15;

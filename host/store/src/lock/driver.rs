@@ -153,7 +153,7 @@ impl fmt::Debug for Driver {
     }
 }
 
-/// What others are told of this process.
+/// The description of this process that other contenders see.
 pub(super) fn this_process() -> String {
     let process = std::process::id();
     #[cfg(unix)]

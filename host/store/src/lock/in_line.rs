@@ -9,10 +9,10 @@ use coracle_machines::store::{
     Response, Value,
 };
 
-use super::contender::{AGAIN, DEFAULT_HOLD, Held, LockStatus, LossReason, RENEWALS};
+use super::contender::{DEFAULT_HOLD, Held, LockStatus, LossReason, RENEWALS, RETRY_DELAY};
 use super::keys::{MARKER, Marker};
 use super::question::{Ask, Reply};
-use crate::encoding::{counted_on, encode};
+use crate::encoding::{encode, without_drift};
 use crate::machine::Key;
 use crate::numbers::DISTANT;
 
@@ -73,7 +73,7 @@ struct Count {
     /// The last key of the previous page.
     after: Option<Key>,
     /// Whether the place itself was found.
-    is_there: bool,
+    is_found: bool,
     ahead: usize,
     /// The nearest place ahead.
     before: Option<(Vec<u8>, u64)>,
@@ -163,7 +163,7 @@ impl InLine {
     }
 
     fn until(&self, since: Duration) -> Duration {
-        since.saturating_add(counted_on(self.span))
+        since.saturating_add(without_drift(self.span))
     }
 
     /// The next request, or else the time to wait. Renewals take priority.
@@ -231,8 +231,8 @@ impl InLine {
     }
 
     /// Handles an unanswered request.
-    pub(super) fn on_trouble(&mut self, topic: Topic, now: Duration) {
-        let again = now.saturating_add(AGAIN);
+    pub(super) fn on_failure(&mut self, topic: Topic, now: Duration) {
+        let again = now.saturating_add(RETRY_DELAY);
         match topic {
             Topic::Renewal => (self.renew_at, self.slack) = (again, Duration::ZERO),
             Topic::Goal => {
@@ -266,7 +266,7 @@ impl InLine {
                 }
             }
             (Goal::Count(count), Answer::Place { ahead, before, at }) => {
-                count.is_there = at.is_some_and(|at| at.key == self.key);
+                count.is_found = at.is_some_and(|at| at.key == self.key);
                 count.ahead = usize::try_from(*ahead).unwrap_or(usize::MAX);
                 count.before = before.map(|before| (before.key.to_vec(), before.version));
                 return self.decide(now);
@@ -275,10 +275,10 @@ impl InLine {
                 self.is_settled = piece.is_some_and(|piece| piece.version == *version);
                 if self.is_settled {
                     let is_next = self.ahead == Some(1) && self.span <= DEFAULT_HOLD;
-                    let looks = if is_next { LOOKS } else { RENEWALS };
-                    self.ask_at = now.saturating_add(self.span / looks);
+                    let polls = if is_next { POLLS } else { RENEWALS };
+                    self.ask_at = now.saturating_add(self.span / polls);
                 } else if self.ahead == Some(1) {
-                    // Nobody can cut in, so it is first now.
+                    // New places join only at the end, so it is first now.
                     self.ahead = Some(0);
                     self.goal = Goal::Enter;
                 } else {
@@ -286,7 +286,7 @@ impl InLine {
                 }
             }
             (Goal::Enter, Answer::Piece(piece)) => self.enter(piece.as_ref(), now),
-            _ => self.ask_at = now.saturating_add(AGAIN),
+            _ => self.ask_at = now.saturating_add(RETRY_DELAY),
         }
         Ok(())
     }
@@ -295,7 +295,7 @@ impl InLine {
     /// found, there is none.
     fn decide(&mut self, now: Duration) -> Result<(), LossReason> {
         let Goal::Count(count) = &mut self.goal else { return Ok(()) };
-        if !count.is_there {
+        if !count.is_found {
             return Err(LossReason::Ended);
         }
         self.ahead = Some(count.ahead);
@@ -326,7 +326,7 @@ impl InLine {
     fn on_status(&mut self, status: &Status, date: Duration, now: Duration) {
         let Goal::Open(old, version) = self.goal else { return };
         let Some(epoch) = self.epoch.filter(|epoch| *epoch == status.epoch) else {
-            self.ask_at = now.saturating_add(AGAIN);
+            self.ask_at = now.saturating_add(RETRY_DELAY);
             return;
         };
         let left = self.closed_for(status);
@@ -377,7 +377,7 @@ impl InLine {
 impl Count {
     fn add(&mut self, page: &[Listed<'_>], key: &[u8], version: u64) {
         for listed in page {
-            self.is_there |= listed.key == key && listed.version == version;
+            self.is_found |= listed.key == key && listed.version == version;
             if listed.version < version {
                 self.ahead += 1;
                 if self.before.as_ref().is_none_or(|(_, before)| *before < listed.version) {
@@ -420,7 +420,7 @@ fn query_key(key: &[u8]) -> Key {
 /// Enough for a key and a description.
 const CHANGE_BYTES: usize = 512;
 /// Polls per span by the next in line while it has no watch. Long spans poll less, to save traffic.
-const LOOKS: u32 = 20;
+const POLLS: u32 = 20;
 /// Renewals per span by a waiter with a watch. Enough of the span is left to enter at any time.
 const WAITING_RENEWALS: u32 = 3;
 /// The delay before retrying a refused marker.

@@ -12,17 +12,17 @@ use std::time::Duration;
 
 /// The servers that hold a watch.
 #[derive(Debug, Default)]
-pub(super) struct Posts {
+pub(super) struct Targets {
     /// The driver's servers, starting with the one that answers it.
     servers: Vec<SocketAddr>,
     /// The first server and, if there is one, another.
-    posts: Vec<Post>,
-    /// The post whose turn is next.
+    targets: Vec<Target>,
+    /// The target whose turn is next.
     turn: usize,
 }
 
 #[derive(Debug)]
-struct Post {
+struct Target {
     server: SocketAddr,
     /// Which of the two forms was sent last.
     form: bool,
@@ -31,61 +31,61 @@ struct Post {
     check_at: Duration,
 }
 
-impl Posts {
+impl Targets {
     /// Adopts the driver's servers. Any change starts afresh.
     pub(super) fn follow(&mut self, servers: &[SocketAddr], now: Duration) {
         if self.servers != servers {
             self.servers = servers.to_vec();
-            self.posts = servers.iter().take(2).map(|server| Post::new(*server, now)).collect();
+            self.targets = servers.iter().take(2).map(|server| Target::new(*server, now)).collect();
         }
     }
 
     /// Whether two servers have shown lately that they hold the watch. A single one could restart
     /// unnoticed.
-    pub(super) fn are_sound(&self) -> bool {
-        self.posts.len() > 1 && self.posts.iter().all(|post| post.has_answered)
+    pub(super) fn are_confirmed(&self) -> bool {
+        self.targets.len() > 1 && self.targets.iter().all(|target| target.has_answered)
     }
 
     /// The server that gets the watch next, and its form.
     pub(super) fn next(&mut self, now: Duration) -> Option<(SocketAddr, bool)> {
-        let place = self.turn.checked_rem(self.posts.len())?;
+        let place = self.turn.checked_rem(self.targets.len())?;
         self.turn = place + 1;
-        if now >= self.posts[place].check_at.saturating_add(PATIENCE) {
+        if now >= self.targets[place].check_at.saturating_add(PATIENCE) {
             self.replace(place, now);
         }
-        let post = &mut self.posts[place];
-        post.form ^= now < post.check_at;
-        Some((post.server, post.form))
+        let target = &mut self.targets[place];
+        target.form ^= now < target.check_at;
+        Some((target.server, target.form))
     }
 
-    /// Notes an answer without news. Returns the form to send at once if that was awaited; a
+    /// Notes an answer without changes. Returns the form to send at once if that was awaited; a
     /// server that holds nothing answers at once, and must wait for its turn.
     pub(super) fn on_answer(&mut self, server: SocketAddr, now: Duration) -> Option<bool> {
-        let post = self.posts.iter_mut().find(|post| post.server == server)?;
-        let was_awaited = now >= post.check_at;
-        (post.has_answered, post.check_at) = (true, now.saturating_add(CHECK));
-        post.form ^= was_awaited;
-        was_awaited.then_some(post.form)
+        let target = self.targets.iter_mut().find(|target| target.server == server)?;
+        let was_awaited = now >= target.check_at;
+        (target.has_answered, target.check_at) = (true, now.saturating_add(CHECK));
+        target.form ^= was_awaited;
+        was_awaited.then_some(target.form)
     }
 
     pub(super) fn on_failure(&mut self, server: SocketAddr, now: Duration) {
-        if let Some(place) = self.posts.iter().position(|post| post.server == server) {
+        if let Some(place) = self.targets.iter().position(|target| target.server == server) {
             self.replace(place, now);
         }
     }
 
-    /// The first post moves only with the driver. The second takes the next of the other servers.
+    /// The first target moves only with the driver. The second takes the next of the other servers.
     fn replace(&mut self, place: usize, now: Duration) {
-        let mut server = self.posts[place].server;
+        let mut server = self.targets[place].server;
         if place > 0 {
             let after = self.servers.iter().skip_while(|it| **it != server).nth(1);
             server = *after.unwrap_or(&self.servers[1]);
         }
-        self.posts[place] = Post::new(server, now);
+        self.targets[place] = Target::new(server, now);
     }
 }
 
-impl Post {
+impl Target {
     const fn new(server: SocketAddr, now: Duration) -> Self {
         Self { server, form: false, has_answered: false, check_at: now }
     }

@@ -12,7 +12,7 @@ use super::{Contender, LockStatus, LossReason};
 pub(super) struct State {
     stand: LockStatus,
     /// The status last returned to the program.
-    told: Option<LockStatus>,
+    reported: Option<LockStatus>,
     /// The key and version of the place.
     place: Option<(Vec<u8>, u64)>,
     /// The key and version of the place ahead, to be watched.
@@ -20,7 +20,7 @@ pub(super) struct State {
     /// The driver's servers, starting with the one that answers it, and their epoch.
     pub(super) servers: Vec<SocketAddr>,
     pub(super) epoch: Option<Epoch>,
-    /// Until then the watcher vouches that it will notice when the place ahead is gone.
+    /// Until then the watcher guarantees that it will notice when the place ahead is gone.
     pub(super) watched_until: Duration,
     /// Whether the place ahead may be gone.
     pub(super) is_woken: bool,
@@ -41,7 +41,7 @@ impl Default for State {
         let stand = LockStatus::Coming;
         Self {
             stand,
-            told: Some(stand),
+            reported: Some(stand),
             place: None,
             before: None,
             servers: Vec::new(),
@@ -62,11 +62,11 @@ impl State {
     pub(super) fn news(&mut self, now: Duration) -> Option<LockStatus> {
         let stand = self.stand(now);
         // A shrinking wait is not a change.
-        let is_old = match (stand, self.told) {
+        let is_old = match (stand, self.reported) {
             (LockStatus::Closed { .. }, Some(LockStatus::Closed { .. })) => true,
-            (stand, told) => told == Some(stand),
+            (stand, reported) => reported == Some(stand),
         };
-        self.told = Some(stand);
+        self.reported = Some(stand);
         (!is_old).then_some(stand)
     }
 

@@ -12,7 +12,7 @@ use super::exchange::Exchange;
 use super::{Claim, LockOptions, LockStatus, Next, Question, Trouble, now};
 use crate::client::operations;
 use crate::client::transport::Transport;
-use crate::error::lacking;
+use crate::error::os_failure;
 use crate::local::LocalMember;
 use crate::{Client, StoreError};
 
@@ -36,10 +36,10 @@ pub struct Lookout {
 
 #[derive(Debug, Default)]
 struct Ahead {
-    /// Whether it is gone, or `is_led_here` has changed.
+    /// Whether it is gone, or `is_watched_by_leader` has changed.
     has_news: bool,
     /// Whether the leader watches it. Anyone else may miss its end, so the waiter needs polls.
-    is_led_here: bool,
+    is_watched_by_leader: bool,
     waker: Option<Waker>,
 }
 
@@ -53,7 +53,7 @@ impl Waiter {
         name: &str,
         options: &LockOptions,
     ) -> Result<Self, StoreError> {
-        let random = getrandom::u64().map_err(|error| lacking("a random number", error))?;
+        let random = getrandom::u64().map_err(|error| os_failure("a random number", error))?;
         let contender = options.contender(name, random)?;
         let (has_versions, mut epoch) = operations::probe(transport).await?;
         if !has_versions {
@@ -120,7 +120,7 @@ impl Waiter {
         let Some((watched, ahead)) = &self.watched else { return false };
         let (ahead, before) = (lock(ahead), self.exchange.contender.before());
         before.is_none_or(|(_, version)| version == *watched)
-            && ahead.is_led_here
+            && ahead.is_watched_by_leader
             && !ahead.has_news
     }
 }
@@ -129,8 +129,8 @@ impl Lookout {
     /// Lets a member check the place after each commit.
     pub fn follow(self, member: &LocalMember) {
         member.handle().follow(move |node| {
-            let is_there = node.machine().get(&self.key, 0).is_some();
-            self.report(is_there, node.raft().role() == RoleName::Leader)
+            let exists = node.machine().get(&self.key, 0).is_some();
+            self.report(exists, node.raft().role() == RoleName::Leader)
         });
     }
 
@@ -146,14 +146,14 @@ impl Lookout {
     }
 
     /// Tells the waiter of any change, and returns whether to go on.
-    fn report(&self, is_there: bool, leads: bool) -> bool {
+    fn report(&self, exists: bool, leads: bool) -> bool {
         let Some(ahead) = self.ahead.upgrade() else { return false };
         let mut ahead = lock(&ahead);
-        if std::mem::replace(&mut ahead.is_led_here, leads) != leads || !is_there {
+        if std::mem::replace(&mut ahead.is_watched_by_leader, leads) != leads || !exists {
             ahead.has_news = true;
             ahead.waker.iter().for_each(Waker::wake_by_ref);
         }
-        is_there
+        exists
     }
 }
 

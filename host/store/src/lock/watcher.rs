@@ -10,7 +10,7 @@ use coracle_machines::store::{Answer, Cursor, Query};
 use coracle_server::Session;
 use coracle_server::internal::{Courier, Delivery};
 
-use super::posts::Posts;
+use super::posts::Targets;
 use super::state::State;
 use crate::encoding::encode;
 use crate::shared::Shared;
@@ -25,7 +25,7 @@ pub struct Watcher {
     /// The key and version of the place last asked about.
     watched: Option<(Vec<u8>, u64)>,
     from: Cursor,
-    posts: Posts,
+    targets: Targets,
     /// The time between two requests, which bounds the delay if both servers' replies are lost.
     interval: Duration,
     ask_at: Duration,
@@ -38,7 +38,7 @@ impl Watcher {
             courier: Courier::new(session),
             watched: None,
             from: Cursor::default(),
-            posts: Posts::default(),
+            targets: Targets::default(),
             interval: span / REQUESTS,
             ask_at: Duration::ZERO,
         }
@@ -59,16 +59,17 @@ impl Watcher {
         if self.watched.as_ref() != Some(before) {
             self.courier.forget();
             self.from = Cursor { version: before.1.saturating_add(1), skip: 0 };
-            (self.watched, self.posts, self.ask_at) = (Some(before.clone()), Posts::default(), now);
+            (self.watched, self.targets, self.ask_at) =
+                (Some(before.clone()), Targets::default(), now);
         }
-        self.posts.follow(&state.servers, now);
+        self.targets.follow(&state.servers, now);
         let epoch = state.epoch;
         drop(state);
         if now >= self.ask_at {
             self.ask_at = now.saturating_add(self.interval);
-            self.posts.next(now).into_iter().for_each(|(server, form)| self.send(server, form));
+            self.targets.next(now).into_iter().for_each(|(server, form)| self.send(server, form));
         }
-        self.vouch(now);
+        self.publish_coverage(now);
         if let Some((server, delivery)) = self.courier.receive(self.ask_at) {
             self.on_delivery(server, &delivery, epoch);
         }
@@ -94,8 +95,8 @@ impl Watcher {
     }
 
     /// Tells the driver whether it can do without polls.
-    fn vouch(&self, now: Duration) {
-        if self.posts.are_sound() {
+    fn publish_coverage(&self, now: Duration) {
+        if self.targets.are_confirmed() {
             self.shared.lock().watched_until = now.saturating_add(2 * self.interval);
         } else if !std::mem::take(&mut self.shared.lock().watched_until).is_zero() {
             self.wake(None);
@@ -115,7 +116,7 @@ impl Watcher {
         match answer {
             Some(Answer::Changes { next, changes, .. }) if changes.is_empty() => {
                 self.from = self.from.max(next);
-                if let Some(form) = self.posts.on_answer(server, now) {
+                if let Some(form) = self.targets.on_answer(server, now) {
                     self.send(server, form);
                 }
             }
@@ -125,7 +126,7 @@ impl Watcher {
                 self.from = self.from.max(Cursor { version: from, skip: 0 });
                 self.wake(None);
             }
-            _ => self.posts.on_failure(server, now),
+            _ => self.targets.on_failure(server, now),
         }
     }
 

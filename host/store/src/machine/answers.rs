@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::{
     Store,
-    history::{Change, Effort, Fate},
+    history::{Change, Effort, NewState},
     records::{Record, Terms},
 };
 
@@ -94,7 +94,7 @@ impl Store {
     }
 
     /// The span of a lease, if it is certain to last that long from now.
-    pub(super) fn assured_span(&self, lease: LeaseId) -> Option<u64> {
+    pub(super) fn guaranteed_span(&self, lease: LeaseId) -> Option<u64> {
         let Terms { span, limit, .. } = self.renewable_lease(lease)?.terms;
         let is_covered = self.renewals.takeover.covers(limit, span, self.era.time());
         (is_covered && !self.renewals.is_ending(lease)).then_some(span)
@@ -103,9 +103,9 @@ impl Store {
 
 fn changed(Change { version, key, to, .. }: &Change) -> Changed<'_> {
     let to = match to {
-        Fate::Set(record) => Became::Set(shown(record)),
-        Fate::Deleted => Became::Deleted,
-        Fate::Ended => Became::Ended,
+        NewState::Set(record) => Became::Set(shown(record)),
+        NewState::Deleted => Became::Deleted,
+        NewState::Ended => Became::Ended,
     };
     Changed { version: *version, key, to }
 }

@@ -11,7 +11,7 @@ use coracle_machines::store::{
 
 use super::{
     Store,
-    history::Fate,
+    history::NewState,
     legacy::{self, Upload},
     limits,
     map::Bytes,
@@ -24,7 +24,7 @@ use crate::numbers::DISTANT;
 pub(super) struct Effect {
     pub(super) key: Bytes,
     pub(super) before: Option<Record>,
-    fate: Fate,
+    new_state: NewState,
     /// The upload that it consumed, and its id.
     pieces: Option<(u64, Upload)>,
 }
@@ -106,8 +106,11 @@ impl Store {
     /// A lease that can be renewed and take keys. One from before a recovery can only expire: its
     /// holder may rely on keys that were lost.
     pub(super) fn live_lease(&self, id: LeaseId) -> Option<&Lease> {
-        let is_stranded = |began| self.version().saturating_sub(began) >= DISTANT;
-        self.records.leases().get(&id).filter(|lease| !lease.terms.began.is_some_and(is_stranded))
+        let predates_recovery = |began| self.version().saturating_sub(began) >= DISTANT;
+        self.records
+            .leases()
+            .get(&id)
+            .filter(|lease| !lease.terms.began.is_some_and(predates_recovery))
     }
 
     /// Like `live_lease`, but for all kinds of leases. Only queries use it, since logged commands
@@ -124,13 +127,13 @@ impl Store {
 
     /// Revokes a lease at a client's request, and deletes its keys.
     pub(super) fn release(&mut self, lease: LeaseId) -> bool {
-        self.end_lease(lease, &Fate::Deleted)
+        self.end_lease(lease, &NewState::Deleted)
     }
 
     /// Expires leases that were not renewed.
     pub(super) fn end_leases(&mut self, leases: List<'_, LeaseId>) {
         for lease in leases.iter() {
-            self.end_lease(lease, &Fate::Ended);
+            self.end_lease(lease, &NewState::Ended);
         }
     }
 
@@ -140,7 +143,7 @@ impl Store {
             let first = self.records.first_deadline().filter(|(deadline, _)| *deadline <= time);
             let Some((_, key)) = first.cloned() else { break };
             let before = self.records.delete(&key).map(|(_, before)| before);
-            self.record(key, Fate::Ended, before);
+            self.record(key, NewState::Ended, before);
         }
     }
 
@@ -148,11 +151,11 @@ impl Store {
         record.version_from(self.origin)
     }
 
-    fn end_lease(&mut self, lease: LeaseId, fate: &Fate) -> bool {
+    fn end_lease(&mut self, lease: LeaseId, new_state: &NewState) -> bool {
         self.renewals.forget(lease);
         let Some(keys) = self.records.end_lease(lease) else { return false };
         for (key, before) in keys {
-            self.record(key, fate.clone(), Some(before));
+            self.record(key, new_state.clone(), Some(before));
         }
         true
     }
@@ -198,16 +201,16 @@ impl Store {
         let key = present.map_or_else(|| Arc::from(key), |(key, _)| Arc::clone(key));
         let record = Record { value, version, end, created, count };
         let before = self.records.set(&key, record.clone());
-        Effect { key, before, fate: Fate::Set(record), pieces: None }
+        Effect { key, before, new_state: NewState::Set(record), pieces: None }
     }
 
     pub(super) fn remove(&mut self, key: &[u8]) -> Option<Effect> {
         let (key, before) = self.records.delete(key)?;
-        Some(Effect { key, before: Some(before), fate: Fate::Deleted, pieces: None })
+        Some(Effect { key, before: Some(before), new_state: NewState::Deleted, pieces: None })
     }
 
     pub(super) fn check_lengths(&self, key: &[u8], value: usize) -> Result<(), Refusal> {
-        let limits = if self.has_versions() { &limits::SECOND } else { &legacy::FIRST };
+        let limits = if self.has_versions() { &limits::LEVEL_2 } else { &legacy::LEVEL_1 };
         limits.check(key, value)
     }
 
@@ -286,17 +289,17 @@ impl Store {
     pub(super) fn remember(&mut self, all: impl IntoIterator<Item = Effect>) {
         if self.has_versions() {
             for done in all {
-                self.record(done.key, done.fate, done.before);
+                self.record(done.key, done.new_state, done.before);
             }
         }
     }
 
     /// Adds a change to the history, which keeps the replaced record only for those who can read it.
-    fn record(&mut self, key: Bytes, fate: Fate, before: Option<Record>) {
+    fn record(&mut self, key: Bytes, new_state: NewState, before: Option<Record>) {
         let version = self.moment.index.0;
         let before = before.filter(|_| KeyRange::ALL.contains(&key));
         match &mut self.tracking {
-            Some(tracking) if before.is_some() && !matches!(fate, Fate::Set(_)) => {
+            Some(tracking) if before.is_some() && !matches!(new_state, NewState::Set(_)) => {
                 self.removals.push(version, key.clone(), tracking.last_removal);
                 tracking.last_removal = version;
             }
@@ -306,7 +309,7 @@ impl Store {
         if let Some(tracking) = self.tracking {
             self.history.extend(tracking.floor, self.capacity, self.history_bytes);
         }
-        self.history.push(version, key, fate, self.tracking.and(before));
+        self.history.push(version, key, new_state, self.tracking.and(before));
     }
 }
 

@@ -55,7 +55,7 @@ pub(crate) struct History {
 pub(crate) struct Change {
     pub(crate) version: u64,
     pub(crate) key: Bytes,
-    pub(crate) to: Fate,
+    pub(crate) to: NewState,
     /// The record that it replaced, if the store tracks revisions and the key is visible, and unless
     /// `distance` leads to it.
     before: Option<Box<Record>>,
@@ -76,7 +76,7 @@ struct Size {
 
 /// The state of a key after a change.
 #[derive(Clone, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum NewState {
     Set(Record),
     Deleted,
     Ended,
@@ -144,7 +144,7 @@ impl History {
         Self { timeline, recent: first, last, ..Self::default() }
     }
 
-    pub(crate) fn push(&mut self, version: u64, key: Bytes, to: Fate, before: Option<Record>) {
+    pub(crate) fn push(&mut self, version: u64, key: Bytes, to: NewState, before: Option<Record>) {
         if version < self.from {
             // One entry alone has exceeded the capacity.
             self.timeline.first += 1;
@@ -156,9 +156,9 @@ impl History {
         }
         // Uploads let one entry set far more bytes than it has, so values count regardless.
         let is_counted = self.newest_size.changes < MAX_CHANGES / 4
-            && (self.newest_size.bytes < MAX_BYTES / 4 || matches!(to, Fate::Set(_)));
+            && (self.newest_size.bytes < MAX_BYTES / 4 || matches!(to, NewState::Set(_)));
         let owns_before = before.as_ref().is_some_and(|before| before.version < self.from);
-        if !owns_before && !matches!(to, Fate::Set(_)) {
+        if !owns_before && !matches!(to, NewState::Set(_)) {
             // It inherits the value when the change that set it leaves, which then frees nothing.
             self.newest_size.bytes += before.as_ref().map_or(0, |before| before.value.len());
         }
@@ -207,7 +207,7 @@ impl History {
             self.size.remove(change.size());
             self.memory -= change.memory();
             let next = self.by_key.pop(&change.key).and_then(|next| self.timeline.get_mut(next));
-            if let (Some(next), Fate::Set(record)) = (next, change.to)
+            if let (Some(next), NewState::Set(record)) = (next, change.to)
                 && next.distance.take().is_some()
             {
                 self.memory -= next.memory();
@@ -267,13 +267,13 @@ impl History {
         most: usize,
         effort: Effort,
     ) -> (Vec<u64>, Option<u64>) {
-        let is_meant = |other: &[u8]| if is_prefix { is_listed(other, key) } else { other == key };
+        let is_match = |other: &[u8]| if is_prefix { is_listed(other, key) } else { other == key };
         let keys = self.by_key.keys_from(key).take_while(|(other, _)| {
             if is_prefix { other.starts_with(key) } else { *other == key }
         });
         // A key without later changes takes a step too.
         let mut known = keys.flat_map(|(key, numbers)| {
-            let mut later = numbers.since(if is_meant(key) { from } else { u64::MAX });
+            let mut later = numbers.since(if is_match(key) { from } else { u64::MAX });
             [later.next()].into_iter().chain(later.map(Some))
         });
         let (mut passed, mut indexed) = (Vec::new(), Vec::new());
@@ -282,7 +282,7 @@ impl History {
                 return (passed, Some(number));
             }
             step();
-            if self.get(number).is_some_and(|change| is_meant(&change.key)) {
+            if self.get(number).is_some_and(|change| is_match(&change.key)) {
                 passed.push(number);
             }
             if passed.len() == most {
@@ -323,8 +323,8 @@ impl Change {
             return Size::default();
         }
         let value = match &self.to {
-            Fate::Set(record) => record.value.len(),
-            Fate::Deleted | Fate::Ended => 0,
+            NewState::Set(record) => record.value.len(),
+            NewState::Deleted | NewState::Ended => 0,
         };
         let before = self.before.as_ref().filter(|_| self.owns_before);
         Size { changes: 1, bytes: self.key.len() + value + before.map_or(0, |it| it.value.len()) }
@@ -333,7 +333,7 @@ impl Change {
     /// What it counts against the limit of memory. Dropping older changes could not make up for the
     /// values of a large deletion, so those come on top.
     fn memory(&self) -> usize {
-        let after = if let Fate::Set(record) = &self.to { record.value.len() } else { 0 };
+        let after = if let NewState::Set(record) = &self.to { record.value.len() } else { 0 };
         let before =
             self.before.as_ref().filter(|_| self.is_counted).map_or(0, |it| it.value.len());
         CHANGE_OVERHEAD_BYTES + self.key.len() + after + before

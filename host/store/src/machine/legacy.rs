@@ -1,8 +1,9 @@
 //! What only older data needs: the limits and the snapshot format of level 1, and values that were
 //! uploaded in pieces.
 //!
-//! A store stays at level 1 until it uses a later command, and writes this format meanwhile. Today's
-//! client uploads nothing, but logs and snapshots may hold uploads, and a client of 0.1.3 may send them.
+//! A store stays at level 1 until it uses a later command, and writes this format meanwhile. The
+//! current client uploads nothing, but logs and snapshots may hold uploads, and a client of 0.1.3
+//! may send them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -16,17 +17,17 @@ use coracle_machines::{
 use super::{
     limits::{self, Limits},
     records::{End, Records},
-    snapshot::{Frozen, Header, Thawed, check, number, read_record, take},
+    snapshot::{Frozen, Header, Restored, check, number, read_record, take},
 };
 
 /// The limits at level 1.
-pub(super) const FIRST: Limits = Limits { key: FIRST_KEY_BYTES, value: FIRST_VALUE_BYTES };
+pub(super) const LEVEL_1: Limits = Limits { key: FIRST_KEY_BYTES, value: FIRST_VALUE_BYTES };
 
 /// The capacity until a leader proposes another at level 2.
-pub(super) const FIRST_CAPACITY: Capacity = Capacity { keys: 1 << 16, bytes: (64 << 20) / 8 * 7 };
+pub(super) const LEVEL_1_CAPACITY: Capacity = Capacity { keys: 1 << 16, bytes: (64 << 20) / 8 * 7 };
 
 impl Frozen {
-    pub(super) fn write_first<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
+    pub(super) fn write_level_1<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
         sink.write(&[1])?;
         self.function.snapshot(sink)?;
         sink.write(&number::<u32>(self.records.len())?.to_le_bytes())?;
@@ -41,10 +42,10 @@ impl Frozen {
 }
 
 /// Reads the keys of a snapshot of level 1.
-pub(super) fn read_first<K: Source>(
+pub(super) fn read_level_1<K: Source>(
     source: &mut K,
     function: Affine<LIMIT_BYTES>,
-) -> Result<Thawed, BadSnapshot> {
+) -> Result<Restored, BadSnapshot> {
     let mut records = Records::default();
     let count = u64::from(u32::from_le_bytes(take(source)?));
     for _ in 0..count {
@@ -53,16 +54,16 @@ pub(super) fn read_first<K: Source>(
         let (key_bytes, value_bytes) = (usize::from(key), usize::from(value));
         let header =
             Header { key_bytes, value_bytes, version: 0, end: End::Never, created: 0, count: 1 };
-        read_record(source, &mut records, header, &FIRST)?;
-        let Capacity { keys, bytes } = FIRST_CAPACITY;
+        read_record(source, &mut records, header, &LEVEL_1)?;
+        let Capacity { keys, bytes } = LEVEL_1_CAPACITY;
         if records.map().len() as u64 > keys || records.bytes() > bytes {
             return Err(BadSnapshot);
         }
     }
-    Ok(Thawed {
+    Ok(Restored {
         function,
         origin: 0,
-        capacity: FIRST_CAPACITY,
+        capacity: LEVEL_1_CAPACITY,
         has_level_3: false,
         tracking: None,
         records,
@@ -152,7 +153,7 @@ impl Uploads {
             let [upload, time, index] = [(); 3].map(|()| take(source).map(u64::from_le_bytes));
             let (upload, time, index) = (upload?, time?, index?);
             let length = usize::try_from(u32::from_le_bytes(take(source)?)).unwrap_or(usize::MAX);
-            check(last < Some(upload) && length <= limits::SECOND.value)?;
+            check(last < Some(upload) && length <= limits::LEVEL_2.value)?;
             last = Some(upload);
             let mut bytes = vec![0; length];
             source.read(&mut bytes)?;

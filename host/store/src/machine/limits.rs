@@ -21,7 +21,8 @@ impl Limits {
 }
 
 /// The limits from level 2 on.
-pub(super) const SECOND: Limits = Limits { key: MAX_KEY_BYTES, value: MAX_VALUE_BYTES };
+pub(super) const LEVEL_2: Limits = Limits { key: MAX_KEY_BYTES, value: MAX_VALUE_BYTES };
 
 /// The limits of [`mvcc`] commands from level 4 on.
-pub(super) const FOURTH: Limits = Limits { key: mvcc::MAX_KEY_BYTES, value: mvcc::MAX_VALUE_BYTES };
+pub(super) const LEVEL_4: Limits =
+    Limits { key: mvcc::MAX_KEY_BYTES, value: mvcc::MAX_VALUE_BYTES };

@@ -8,7 +8,7 @@ use coracle_machines::store::{Cursor, Life, MAX_SHOWN_BYTES};
 
 use super::{
     Store,
-    history::{Change, Effort, Fate},
+    history::{Change, Effort, NewState},
     map::{Bytes, Map},
     records::{End, Record},
 };
@@ -149,8 +149,8 @@ impl Store {
         let (next, has_more) =
             self.replay(key, is_prefix, from, most, effort, |number, change| {
                 let value =
-                    if let Fate::Set(it) = &change.to { Some(it.value.clone()) } else { None };
-                let (key, has_expired) = (change.key.clone(), matches!(change.to, Fate::Ended));
+                    if let NewState::Set(it) = &change.to { Some(it.value.clone()) } else { None };
+                let (key, has_expired) = (change.key.clone(), matches!(change.to, NewState::Ended));
                 let long = value.as_ref().filter(|value| value.len() > MAX_SHOWN_BYTES);
                 let place = Place(long.and_then(|_| Some((self.history.cursor_of(number)?, 0))));
                 changes.push(Recorded { version: change.version, key, value, has_expired, place });

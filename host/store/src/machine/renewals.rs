@@ -21,7 +21,7 @@ pub(super) struct Renewals {
     /// A place in line for a lock is proposed under them, and may not be applied yet.
     protected: BTreeSet<LeaseId>,
     /// When this node became leader. All leases count as renewed then.
-    office: u64,
+    led_since: u64,
     pub(super) takeover: Takeover,
     /// Leases that were renewed, and whose limit has yet to be lifted.
     unconfirmed: BTreeSet<LeaseId>,
@@ -39,7 +39,7 @@ impl Renewals {
         if !self.takeover.begin(term, needs_doubt) {
             self.unconfirmed.clear();
         }
-        self.office = now.0;
+        self.led_since = now.0;
         self.ending.clear();
         let ends = leases.map(|(lease, Terms { span, limit, .. })| {
             let (full, limit) =
@@ -79,7 +79,7 @@ impl Renewals {
 
     /// Restarts a lease's timer. A new leader may apply a grant long after its timestamp.
     pub(super) fn restart_timer(&mut self, lease: LeaseId, span: u64, now: u64) {
-        let end = now.max(self.office).saturating_add(span);
+        let end = now.max(self.led_since).saturating_add(span);
         if let Some(old) = self.ends.insert(lease, end) {
             self.by_end.remove(&(old, lease));
         }

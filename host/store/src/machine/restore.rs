@@ -8,10 +8,10 @@ use coracle::{BadSnapshot, Source, StateMachine, Time};
 
 use super::Store;
 use super::progress::Counted;
-use super::snapshot::{self, Thawed};
+use super::snapshot::{self, Restored};
 
 /// Where another thread leaves the state that it has read.
-pub(super) type Slot = Arc<Mutex<Option<Thawed>>>;
+pub(super) type Slot = Arc<Mutex<Option<Restored>>>;
 
 /// See [`restoring_in_background`](super::StoreSettings::restoring_in_background).
 #[derive(Clone, Copy)]
@@ -24,8 +24,8 @@ impl Store {
     pub(super) fn restore_now(&mut self, source: &mut impl Source) -> Result<(), BadSnapshot> {
         // The old keys are freed first, so the two states never take memory together.
         drop(self.take_state());
-        let thawed = snapshot::read(&mut Counted::source(source, self.observer.as_ref()))?;
-        self.adopt(thawed);
+        let restored = snapshot::read(&mut Counted::source(source, self.observer.as_ref()))?;
+        self.adopt(restored);
         Ok(())
     }
 
@@ -38,8 +38,8 @@ impl Store {
         Some(Box::new(move |mut source| {
             drop(old);
             on_freed();
-            let thawed = snapshot::read(&mut Counted::source(&mut source, observer.as_ref()))?;
-            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(thawed);
+            let restored = snapshot::read(&mut Counted::source(&mut source, observer.as_ref()))?;
+            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(restored);
             Ok(())
         }))
     }
@@ -48,8 +48,8 @@ impl Store {
     /// If the restorer has not succeeded. Going on without keys would corrupt this member.
     pub(super) fn adopt_restored(&mut self) {
         let slot = self.restoring.take();
-        let thawed = slot.and_then(|it| it.lock().unwrap_or_else(PoisonError::into_inner).take());
-        self.adopt(thawed.expect("the storage confirms an install only after its restore"));
+        let restored = slot.and_then(|it| it.lock().unwrap_or_else(PoisonError::into_inner).take());
+        self.adopt(restored.expect("the storage confirms an install only after its restore"));
     }
 
     /// Checks that the store is not the empty stand-in of one that is being restored.
@@ -75,14 +75,14 @@ impl Store {
         Box::new(mem::replace(self, empty))
     }
 
-    fn adopt(&mut self, thawed: Thawed) {
-        self.function = thawed.function;
-        self.records = thawed.records;
-        self.uploads = thawed.uploads;
-        self.capacity = thawed.capacity;
-        self.origin = thawed.origin;
-        self.has_level_3 = thawed.has_level_3;
-        self.tracking = thawed.tracking;
+    fn adopt(&mut self, restored: Restored) {
+        self.function = restored.function;
+        self.records = restored.records;
+        self.uploads = restored.uploads;
+        self.capacity = restored.capacity;
+        self.origin = restored.origin;
+        self.has_level_3 = restored.has_level_3;
+        self.tracking = restored.tracking;
         self.lead(Time(0));
     }
 }

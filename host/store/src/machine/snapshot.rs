@@ -35,7 +35,7 @@ pub(super) struct Frozen {
 }
 
 /// The state that a snapshot holds.
-pub(super) struct Thawed {
+pub(super) struct Restored {
     pub(super) function: Affine<LIMIT_BYTES>,
     pub(super) origin: u64,
     pub(super) capacity: Capacity,
@@ -47,10 +47,10 @@ pub(super) struct Thawed {
 
 impl Frozen {
     pub(super) fn write<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
-        if self.origin == 0 { self.write_first(sink) } else { self.write_second(sink) }
+        if self.origin == 0 { self.write_level_1(sink) } else { self.write_level_2(sink) }
     }
 
-    fn write_second<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
+    fn write_level_2<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
         let level = if self.has_level_3 { 3 } else { 2 };
         sink.write(&[if self.tracking.is_some() { 4 } else { level }])?;
         self.function.snapshot(sink)?;
@@ -98,28 +98,28 @@ impl Frozen {
 }
 
 /// Reads a snapshot of any format, and rejects trailing bytes.
-pub(super) fn read<K: Source>(source: &mut K) -> Result<Thawed, BadSnapshot> {
+pub(super) fn read<K: Source>(source: &mut K) -> Result<Restored, BadSnapshot> {
     let [format] = take(source)?;
     let mut function = Affine::new();
-    let thawed = match format {
+    let restored = match format {
         1 => {
             function.restore(source)?;
-            legacy::read_first(source, function)?
+            legacy::read_level_1(source, function)?
         }
         2..=4 => {
             function.restore(source)?;
-            read_second(source, function, format)?
+            read_level_2(source, function, format)?
         }
         _ => return Err(BadSnapshot),
     };
-    source.read(&mut [0]).map_or(Ok(thawed), |()| Err(BadSnapshot))
+    source.read(&mut [0]).map_or(Ok(restored), |()| Err(BadSnapshot))
 }
 
-fn read_second<K: Source>(
+fn read_level_2<K: Source>(
     source: &mut K,
     function: Affine<LIMIT_BYTES>,
     format: u8,
-) -> Result<Thawed, BadSnapshot> {
+) -> Result<Restored, BadSnapshot> {
     let [origin, keys, bytes, count] = [(); 4].map(|()| take(source).map(u64::from_le_bytes));
     let (origin, capacity) = (origin?, Capacity { keys: keys?, bytes: bytes? });
     check(origin > 0)?;
@@ -142,12 +142,12 @@ fn read_second<K: Source>(
         let (created, count) = if is_tracking { take_pair(source)? } else { (version, 1) };
         check(version > 0 && count > 0 && (!is_tracking || (origin..=version).contains(&created)))?;
         let header = Header { key_bytes, value_bytes, version, end, created, count };
-        let limits = if is_tracking { &limits::FOURTH } else { &limits::SECOND };
+        let limits = if is_tracking { &limits::LEVEL_4 } else { &limits::LEVEL_2 };
         read_record(source, &mut records, header, limits)?;
     }
     read_leases(source, &mut records, has_level_3)?;
     let uploads = Uploads::read(source)?;
-    Ok(Thawed { function, origin, capacity, has_level_3, tracking, records, uploads })
+    Ok(Restored { function, origin, capacity, has_level_3, tracking, records, uploads })
 }
 
 /// The fields that precede a key and its value.
@@ -189,7 +189,7 @@ fn read_leases<K: Source>(
     has_level_3: bool,
 ) -> Result<(), BadSnapshot> {
     let count = usize::try_from(u32::from_le_bytes(take(source)?)).unwrap_or(usize::MAX);
-    let reserve = if has_level_3 { legacy::FIRST_CAPACITY.lock_reserve().keys } else { 0 };
+    let reserve = if has_level_3 { legacy::LEVEL_1_CAPACITY.lock_reserve().keys } else { 0 };
     check(count as u64 <= MAX_LEASES as u64 + reserve)?;
     let shortest = if has_level_3 { MIN_LOCK_LEASE } else { MIN_LEASE };
     let mut last = None;

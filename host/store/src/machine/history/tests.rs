@@ -23,16 +23,16 @@ fn replaced_records_and_the_index_outlive_the_changes_that_leave() {
     let mut present = std::collections::HashMap::new();
     let mut replaced = Vec::new();
     for version in 1..=150_000 {
-        let (fate, before) = if version % 7 == 0 {
-            (Fate::Deleted, present.remove(&key(version)))
+        let (new_state, before) = if version % 7 == 0 {
+            (NewState::Deleted, present.remove(&key(version)))
         } else {
-            (Fate::Set(record(version)), present.insert(key(version), record(version)))
+            (NewState::Set(record(version)), present.insert(key(version), record(version)))
         };
         // A record can also change without an entry in the history.
         let before =
             before.map(|it| Record { count: it.count + u64::from(version % 11 == 0), ..it });
         history.begin(version);
-        history.push(version, key(version), fate, before.clone());
+        history.push(version, key(version), new_state, before.clone());
         replaced.push(before);
     }
     let (first, end) = (history.first(), history.end());
@@ -59,8 +59,8 @@ fn changes_of_one_key_do_not_copy_the_records_that_they_replace() {
     let mut history = History::default();
     for version in 2..100_000 {
         history.begin(version);
-        let fate = Fate::Set(record(version));
-        history.push(version, Bytes::from(*b"key"), fate, Some(record(version - 1)));
+        let new_state = NewState::Set(record(version));
+        history.push(version, Bytes::from(*b"key"), new_state, Some(record(version - 1)));
     }
     assert_eq!(
         history.timeline.changes.iter_from(0).filter(|change| change.before.is_some()).count(),
@@ -81,12 +81,12 @@ fn a_large_deletion_does_not_evict_the_older_history() {
         history.extend(0, Capacity { keys: 1000, bytes: 1 << 30 }, None);
         for &version in &versions {
             history.begin(version);
-            history.push(version, key(version), Fate::Set(long(version)), None);
+            history.push(version, key(version), NewState::Set(long(version)), None);
         }
         let first = history.first();
         history.begin(1001);
         for version in order {
-            history.push(1001, key(version), Fate::Deleted, Some(long(version)));
+            history.push(1001, key(version), NewState::Deleted, Some(long(version)));
         }
         assert!(history.first() - first <= 5, "{} have left", history.first() - first);
         while history.first() < history.end() {
@@ -102,7 +102,7 @@ fn small_changes_count_with_their_overhead_against_the_memory() {
     for version in 1..=400_000 {
         history.begin(version);
         history.extend(0, Capacity { keys: 1, bytes: 1 << 30 }, None);
-        history.push(version, Bytes::from(*b"key"), Fate::Set(record(version)), None);
+        history.push(version, Bytes::from(*b"key"), NewState::Set(record(version)), None);
     }
     assert_eq!(history.end() - history.first(), (128 << 20) / (384 + 3 + 8));
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use coracle_machines::store::Cursor;
 
-use super::{Change, Fate};
+use super::{Change, NewState};
 use crate::machine::{queue::Queue, records::Record};
 
 /// The numbered changes. It is cheap to clone, so another thread can search them.
@@ -70,8 +70,8 @@ impl Timeline {
     /// The record that a change set.
     pub(super) fn set_by(&self, number: u64) -> Option<&Record> {
         match &self.get(number)?.to {
-            Fate::Set(record) => Some(record),
-            Fate::Deleted | Fate::Ended => None,
+            NewState::Set(record) => Some(record),
+            NewState::Deleted | NewState::Ended => None,
         }
     }
 

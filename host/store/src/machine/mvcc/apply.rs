@@ -116,7 +116,7 @@ impl Store {
             None => present()?.end,
         };
         if self.has_level_4() {
-            limits::FOURTH.check(key, value.len())?;
+            limits::LEVEL_4.check(key, value.len())?;
             self.check_reserve(key, value.len())?;
         } else {
             self.check_lengths(key, value.len())?;

@@ -9,7 +9,7 @@ use super::command::KeyRange;
 use super::removals::Removals;
 use super::view::{Item, View};
 use crate::Store;
-use crate::machine::history::{Change, Fate, Timeline};
+use crate::machine::history::{Change, NewState, Timeline};
 use crate::machine::map::Bytes;
 use crate::machine::records::Record;
 use crate::numbers::DISTANT;
@@ -162,7 +162,8 @@ impl Archive {
             return Ok(from);
         }
         // A recovery lies between. It starts a new history, which has no record of the gap, and the
-        // caller may have seen changes that are lost. Half, since `from` may lie within the gap.
+        // caller may have seen changes that are lost. The threshold is half the gap, since `from`
+        // may lie within the gap.
         if oldest - from >= DISTANT / 2 {
             return compacted;
         }
@@ -202,7 +203,7 @@ impl Archive {
 
     fn update(&self, number: u64, Change { key, to, .. }: &Change) -> Update {
         let item = |record| Item::new(key, record, self.view.origin);
-        let after = if let Fate::Set(record) = to { Some(item(record)) } else { None };
+        let after = if let NewState::Set(record) = to { Some(item(record)) } else { None };
         Update { key: key.clone(), before: self.timeline.replaced_by(number).map(item), after }
     }
 }
