@@ -177,7 +177,7 @@ fn config_check_refuses_a_key_that_the_nodes_user_cannot_read() {
 
 #[test]
 #[ignore = "needs root: run tests/run disks"]
-fn invite_warns_a_user_who_cannot_read_the_data_directory() {
+fn invite_asks_the_node_for_a_user_who_cannot_read_the_data_directory() {
     const NOBODY: u32 = 65534;
     let (a, _) = Machine::first("a");
     a.await_vote();
@@ -192,7 +192,7 @@ fn invite_warns_a_user_who_cannot_read_the_data_directory() {
     let ended = invite.output().unwrap();
     let errors = String::from_utf8_lossy(&ended.stderr);
     assert!(ended.status.success() && ended.stdout.starts_with(b"coracle1-"), "{errors}");
-    assert!(errors.contains("warning: old machines may refuse this invitation"), "{errors}");
+    assert!(!errors.contains("warning"), "{errors}");
 }
 
 #[test]
