@@ -204,6 +204,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.reset_non_followers();
     }
 
+    /// Ends the grace period of a removed member at once.
+    #[cfg(feature = "alloc")]
+    pub(in crate::raft) fn drop_follower(&mut self, peer: usize) {
+        if let Some(link) = self.links.get_mut(peer) {
+            link.leaves_at = self.now;
+        }
+        self.drop_removed_followers();
+    }
+
     /// Resets the progress of peers that are not followers, so that nothing waits for them and they
     /// start afresh if they return.
     fn reset_non_followers(&mut self) {

@@ -57,14 +57,13 @@ impl CatchUp {
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Starts sending a snapshot to a follower that lacks compacted entries.
     pub(in crate::raft) fn start_snapshot_transfer(&mut self, peer: usize) {
-        let base = self.log.base().index;
-        let name = self.snapshot.filter(|name| name.last.index >= self.oldest_snapshot_for(peer));
         // A removed board gets no snapshot. It learns of its removal as if it had been cut off.
         #[cfg(feature = "alloc")]
-        let is_served = self.small_removal(peer).is_none();
-        #[cfg(not(feature = "alloc"))]
-        let is_served = true;
-        let name = name.filter(|_| is_served);
+        if self.small_removal(peer).is_some() {
+            return self.drop_follower(peer);
+        }
+        let base = self.log.base().index;
+        let name = self.snapshot.filter(|name| name.last.index >= self.oldest_snapshot_for(peer));
         let Some(link) = self.links.get(peer) else { return };
         let number = link.number;
         let now = self.now;
@@ -74,7 +73,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         progress.catch_up = chunks.map_or(CatchUp::NeedsSnapshot, CatchUp::Snapshot);
         #[cfg(feature = "alloc")]
         progress.backlog.take();
-        self.is_snapshot_wanted |= is_served && matches!(progress.catch_up, CatchUp::NeedsSnapshot);
+        self.is_snapshot_wanted |= matches!(progress.catch_up, CatchUp::NeedsSnapshot);
         let next = name.map_or(base, |name| name.last.index).next();
         progress.rewind(next.max(progress.matched.next()), Probe::Ready, number);
         progress.timer.reset();
