@@ -71,6 +71,8 @@ pub(super) struct Long {
     trim_at: Ticks,
     /// Until then, trims spare all that they can, because clients wait to fetch their responses.
     keep_until: Ticks,
+    /// The last term in which this node has led with a burst.
+    led_term: Term,
     gate: Gate,
     signals: Signals,
 }
@@ -287,9 +289,12 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     fn propose_trim(&mut self) -> bool {
         let is_awaited = self.long.trim.is_some_and(|entry| self.raft.is_awaited(entry));
         let now = self.raft.now();
-        if let Some(bytes) = self.sessions.long.take_restored() {
-            // Their age is unknown, so their clients may still fetch them.
-            self.long.burst.add(bytes, self.long.limits.grace, now);
+        if self.keeps_burst()
+            && self.raft.role() == RoleName::Leader
+            && core::mem::replace(&mut self.long.led_term, self.raft.term()) != self.raft.term()
+        {
+            // Clients may have been waiting at the previous leader.
+            self.keep_responses();
         }
         let is_due = self.keeps_burst() && self.long.trim_at <= now;
         if !(core::mem::take(&mut self.long.wants_trim) || is_due)

@@ -132,8 +132,6 @@ pub(in crate::node) struct LongState {
     /// The bytes of long responses that the last trim has kept, and of those since. Snapshots omit them.
     kept: usize,
     untrimmed: usize,
-    /// Whether `kept` comes from a snapshot, and the node has not yet given those responses their time.
-    is_restored: bool,
 }
 
 impl LongState {
@@ -147,11 +145,6 @@ impl LongState {
 
     pub(super) const fn kept(&self) -> usize {
         self.kept
-    }
-
-    /// The bytes of restored long responses, once.
-    pub(super) fn take_restored(&mut self) -> Option<usize> {
-        core::mem::take(&mut self.is_restored).then_some(self.kept)
     }
 
     /// Counts a response, and returns the bytes of long ones since the last trim.
@@ -288,7 +281,6 @@ pub(in crate::node) fn count_kept<R: Clone + Serialize, const SESSIONS: usize>(
         let sizes = sessions.responses().filter_map(|(.., response)| encoded_length(response));
         let long = sizes.filter(|bytes| *bytes > SHORT_RESPONSE_BYTES);
         sessions.long.kept = long.fold(0, usize::saturating_add);
-        sessions.long.is_restored = true;
     }
 }
 

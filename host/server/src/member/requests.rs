@@ -357,12 +357,14 @@ impl<M: ThreadMachine> Member<M> {
     /// Sends the first piece of a long reply, or tells its client to retry.
     #[cold]
     pub(super) fn start_download(&mut self, at: Endpoint, reply: &[u8], out: &mut dyn Outbox) {
-        let Some((echo, _)) = Echo::read(reply) else { return };
+        let Some((echo, answer)) = Echo::read(reply) else { return };
         let sender = Sender { at, route: echo.route, number: echo.number };
         match self.downloads.add(echo.route.client, reply, self.now) {
             Some(serial) => _ = self.send_piece(sender, (serial, 0), out),
             None => {
-                self.node.keep_responses();
+                if matches!(answer, Answer::Applied { .. }) {
+                    self.node.keep_responses();
+                }
                 self.send_busy(at, echo, out);
             }
         }

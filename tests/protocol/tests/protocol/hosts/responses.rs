@@ -110,6 +110,9 @@ fn a_burst_is_kept_for_as_long_as_clients_wait_for_it() {
         cluster.node(0).keep_responses();
         cluster.pass(HEARTBEAT);
     }
+    cluster.elect(1);
+    cluster.pass(HEARTBEAT);
+    cluster.elect(0);
     assert_eq!(ask(&mut cluster), [Said::Applied, Said::Applied, Said::Applied]);
     (0..16).for_each(|_| cluster.pass(HEARTBEAT));
     assert_eq!(ask(&mut cluster), [Said::Expired, Said::Expired, Said::Applied]);
