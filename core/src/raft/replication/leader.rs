@@ -295,6 +295,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if self.is_held_back(peer) {
             return;
         }
+        // Nobody compacts the log for a removed board, so earlier terms may hold wide sessions.
+        #[cfg(feature = "alloc")]
+        if hint.term < self.hard.term && self.small_removal(peer).is_some() {
+            return self.drop_follower(peer);
+        }
         let EntryId { term: base_term, index: base } = self.log.base();
         let Some(progress) = self.role.progress(peer) else { return };
         if !progress.catch_up.is_by_appends() {
