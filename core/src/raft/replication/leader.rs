@@ -295,9 +295,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if self.is_held_back(peer) {
             return;
         }
-        // Nobody compacts the log for a removed board, so earlier terms may hold wide sessions.
+        // Nobody compacts the log for a removed board, so its start may hold wide sessions.
         #[cfg(feature = "alloc")]
-        if hint.term < self.hard.term && self.small_removal(peer).is_some() {
+        if hint.index == Index::ZERO && self.small_removal(peer).is_some() {
             return self.drop_follower(peer);
         }
         let EntryId { term: base_term, index: base } = self.log.base();
