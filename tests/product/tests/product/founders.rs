@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coracle::{Condition, Key, RoleName, Ticks, Timing};
-use coracle_product::{Entry, Exit, Sim, Spec};
+use coracle_product::{Entry, Exit, Naming, Sim, Spec};
 use coracle_server::Keyring;
 use coracle_server::internal::address::encode;
 use coracle_store::Change;
@@ -305,5 +305,27 @@ fn a_wiped_founder_returns_under_a_founder_whose_options_have_changed() {
         sim.wipe(2);
         sim.start(2);
         until_voters(sim, &[1, 2, 3]);
+    });
+}
+
+/// A founder that listens on all interfaces is listed without an address at first.
+#[test]
+fn a_founder_that_loses_its_directory_at_once_is_found_by_a_leader_that_has_never_heard_it() {
+    Sim::test(|sim| {
+        sim.cluster(1, &Spec { naming: Naming::Wildcard, ..Spec::default() });
+        let join_through = |via| {
+            let entry = Entry::Joins { via: vec![via], is_voter: true };
+            sim.start(sim.install(Spec { entry, ..Spec::default() }));
+            until_voters(sim, &all(sim));
+        };
+        join_through(1);
+        hand_to(sim, 2);
+        join_through(2);
+        hand_to(sim, 3);
+        let epoch = status(sim, 3).epoch;
+        lose_directory(sim, 1);
+        sim.start(1);
+        sim.until("it is ready", || status(sim, 1).condition == Condition::Ready);
+        assert_eq!(status(sim, 1).epoch, epoch);
     });
 }

@@ -37,6 +37,8 @@ pub struct Moving {
     last_own_address: Option<SocketAddr>,
     /// The last configuration that `last_own_address` was checked against.
     checked: Index,
+    /// The last configuration that was found to list this member without an address.
+    unplaced_in: Index,
     /// Looks up again the name that it advertises.
     names: Names,
     check_at: Ticks,
@@ -65,6 +67,7 @@ impl Moving {
             address,
             last_own_address: None,
             checked: Index::ZERO,
+            unplaced_in: Index::ZERO,
             names: Names::new(roster.listen, inquiries.clone()),
             check_at: Ticks(0),
             look_up_at: LOOK_UP_INTERVAL,
@@ -114,7 +117,7 @@ impl Moving {
     ) -> Option<Vec<(NodeId, SocketAddr)>> {
         self.check_configured_address(node, network);
         let mut has_moved = false;
-        if now >= self.check_at {
+        if self.is_newly_unplaced(node) || now >= self.check_at {
             self.check_at = now.plus(INTERVAL);
             self.look_up(now);
             if let Some((named, address)) = self.outdated(node, contacts, network, now)
@@ -132,6 +135,21 @@ impl Moving {
         let witnesses = node.raft().configuration().members.iter().filter(|it| it.is_witness());
         let places = witnesses.filter_map(|it| Some((it.member.id, place(&it.address)?)));
         has_moved.then(|| places.collect())
+    }
+
+    /// Whether another configuration has settled without this member's address, as that of a founder
+    /// that listens on all interfaces does. A leader that has joined later cannot reach it until then.
+    fn is_newly_unplaced<M: StateMachine>(&mut self, node: &HostNode<M>) -> bool {
+        let configuration = node.raft().configuration();
+        let is_unplaced = |it: &Member| it.address == Address::EMPTY;
+        let is_new = configuration.index != self.unplaced_in
+            && configuration.find(node.raft().member()).is_some_and(is_unplaced)
+            && can_change(node)
+            && !self.report.is_running();
+        if is_new {
+            self.unplaced_in = configuration.index;
+        }
+        is_new
     }
 
     /// Checks an operator's address as soon as it is listed, so that even an early move is noticed.
@@ -202,8 +220,7 @@ impl Moving {
         let configuration = raft.configuration();
         let named = configuration.find(raft.member());
         self.address = self.find(named.and_then(|named| place(&named.address)), contacts, network);
-        let is_settled = configuration.index <= raft.commit() && !raft.is_changing();
-        let named = named.filter(|_| is_settled && raft.leader().is_some())?;
+        let named = named.filter(|_| can_change(node))?;
         let own = self.address.filter(|own| encode(*own) != named.address);
         // A witness has no configuration in which it could find its old address.
         let others = || {
@@ -287,6 +304,12 @@ impl Moving {
             }
         });
     }
+}
+
+/// Whether a leader is known, and the last change of members is complete.
+fn can_change<M: StateMachine>(node: &HostNode<M>) -> bool {
+    let raft = node.raft();
+    raft.configuration().index <= raft.commit() && !raft.is_changing() && raft.leader().is_some()
 }
 
 /// Writes a hello, whose source shows the receiver where this member is. The reply matches no round of
