@@ -57,7 +57,7 @@ impl CatchUp {
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Starts sending a snapshot to a follower that lacks compacted entries.
     pub(in crate::raft) fn start_snapshot_transfer(&mut self, peer: usize) {
-        // A removed board gets no snapshot. It learns of its removal as if it had been cut off.
+        // A removed board gets no snapshot, which may hold wide sessions.
         #[cfg(feature = "alloc")]
         if self.small_removal(peer).is_some() {
             return self.drop_follower(peer);
