@@ -101,6 +101,18 @@ impl Key {
         }
     }
 
+    /// Like the [name](Self::name), but long enough to tell any two keys apart.
+    #[must_use]
+    pub fn fingerprint(&self) -> u64 {
+        match self.client() {
+            Some(Self::Client(secret)) => {
+                let derived = derive(&secret, b"coracle key's id");
+                derived.last_chunk().copied().map_or(0, u64::from_le_bytes)
+            }
+            Some(_) | None => 0,
+        }
+    }
+
     const fn scope(&self) -> Option<Scope> {
         match self {
             Self::Plain => None,

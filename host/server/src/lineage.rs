@@ -41,8 +41,8 @@ pub struct Superseded {
     pub epoch: Epoch,
     /// Where it has answered.
     pub at: SocketAddr,
-    /// Whether it answers only those who have its key.
-    pub is_sealed: bool,
+    /// The [fingerprint](coracle::Key::fingerprint) of the key to which it has answered.
+    pub key: u64,
 }
 
 impl Lineage {
@@ -132,9 +132,11 @@ impl Lineage {
                 ["overruled", epoch] => it.overruled.push(parse_epoch(epoch)?),
                 ["superseded", epoch, at] => {
                     let (epoch, at) = (parse_epoch(epoch)?, at.parse().ok()?);
-                    it.superseded = Some(Superseded { epoch, at, is_sealed: false });
+                    it.superseded = Some(Superseded { epoch, at, key: 0 });
                 }
-                ["sealed"] => it.superseded.as_mut()?.is_sealed = true,
+                ["sealed", key] => {
+                    it.superseded.as_mut()?.key = u64::from_str_radix(key, 16).ok()?;
+                }
                 // A later version may add lines.
                 _ => {}
             }
@@ -161,9 +163,9 @@ impl fmt::Display for Lineage {
             .iter()
             .try_for_each(|(version, date)| writeln!(f, "listed {version} {date}"))?;
         self.overruled.iter().try_for_each(|epoch| writeln!(f, "overruled {epoch}"))?;
-        let Some(Superseded { epoch, at, is_sealed }) = self.superseded else { return Ok(()) };
+        let Some(Superseded { epoch, at, key }) = self.superseded else { return Ok(()) };
         writeln!(f, "superseded {epoch} {at}")?;
-        if is_sealed { writeln!(f, "sealed") } else { Ok(()) }
+        if key == 0 { Ok(()) } else { writeln!(f, "sealed {key:016x}") }
     }
 }
 

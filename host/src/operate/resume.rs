@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use coracle_server::Keyring;
 use coracle_server::address::server;
 use coracle_server::internal::{Lineage, SessionInternals, Superseded};
 
@@ -47,12 +48,13 @@ pub fn run(arguments: &ResumeArguments) -> io::Result<()> {
     file.map_or(Ok(()), start_own_node)
 }
 
-fn check_stopped(Superseded { epoch, at, is_sealed }: Superseded) -> io::Result<()> {
+fn check_stopped(Superseded { epoch, at, key: used }: Superseded) -> io::Result<()> {
     // It would ignore the question, and pass for stopped.
-    if is_sealed != key::keys().is_some() {
-        let advice = if is_sealed { "pass the node's --key-file" } else { "use no key" };
+    if used != key::keys().map_or(0, Keyring::fingerprint) {
+        let advice = if used == 0 { "use no key" } else { "pass the --key-file that the node had" };
         return Err(io::Error::other(format!(
-            "cannot ask whether the other cluster still runs at {at}: {advice}; nothing was changed"
+            "cannot ask whether the other cluster still runs at {at}: {advice}, or pass \
+             --ignore-running once that cluster is stopped; nothing was changed"
         )));
     }
     let statuses = key::session(&[server(at)])?.statuses_at([at], ANSWER_LIMIT);

@@ -63,9 +63,14 @@ fn a_mistaken_recovery_is_taken_back() {
     w.restart();
     assert_stops(&w);
 
+    let folder = Folder::new("resume");
+    let other_key = folder.write("other.key", &a.done(&["key", "new"]));
     for host in [&b, &w] {
         assert_refused(&host.run(&["resume"], ""), "both would serve");
-        assert_refused(&run(&["resume", &host.path("data")]), "pass the node's --key-file");
+        for key in [&[][..], &["--key-file", &other_key]] {
+            let ended = run(&[&["resume", &host.path("data")], key].concat());
+            assert_refused(&ended, "pass the --key-file that the node had");
+        }
         succeeded(host.run(&["resume", "--ignore-running"], ""));
     }
     assert_go_on(&[&b, &w, &a]);

@@ -88,6 +88,12 @@ impl Keyring {
         self.secrets().to_vec()
     }
 
+    /// The [fingerprint](Key::fingerprint) of the key that seals.
+    #[must_use]
+    pub fn fingerprint(&self) -> u64 {
+        self.secrets().first().map_or(0, Key::fingerprint)
+    }
+
     pub(crate) fn secrets(&self) -> Secrets {
         self.0.keys.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

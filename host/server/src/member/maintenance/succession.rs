@@ -17,6 +17,7 @@ use crate::addressing::{place, server_names};
 use crate::guards::probe::{Probe, Probed};
 use crate::guards::standing::{Stage, Standing};
 use crate::inquiry::{Inquiries, Listed, SHORT_TIMEOUT, Task};
+use crate::keys::keyring::Keyring;
 use crate::limits::MAX_NODES;
 use crate::lineage::{Lineage, NOTE, RENEWED, Superseded, milliseconds};
 use crate::member::contacts::Contacts;
@@ -26,7 +27,7 @@ use crate::settings::Settings;
 pub struct Succession {
     inquiries: Inquiries,
     listen: SocketAddr,
-    is_sealed: bool,
+    keys: Option<Keyring>,
     /// Whether it asks nobody.
     is_private: bool,
     /// The addresses of the other machines in its options.
@@ -60,7 +61,7 @@ impl Succession {
         Self {
             inquiries,
             listen: roster.listen,
-            is_sealed: settings.keys.is_some(),
+            keys: settings.keys.clone(),
             is_private: settings.is_private,
             given: peers.chain(joined).collect(),
             interval: ANSWER_LIMIT.max(settings.timing.heartbeat.times(10)),
@@ -189,7 +190,7 @@ impl Succession {
         }
         let has_grown = std::mem::take(&mut lineage.stage) != Stage::Grown;
         lineage.machines.clear();
-        let is_new = self.is_sealed && lineage.listed.is_none_or(|(it, _)| it != list.index);
+        let is_new = self.keys.is_some() && lineage.listed.is_none_or(|(it, _)| it != list.index);
         if is_new {
             lineage.listed = Some((list.index, milliseconds(date())));
         }
@@ -244,7 +245,8 @@ impl Succession {
         (at, theirs): &Answer,
     ) -> Option<Superseded> {
         let ours = self.standing(node);
-        let why = Superseded { epoch: theirs.epoch, at: *at, is_sealed: self.is_sealed };
+        let key = self.keys.as_ref().map_or(0, Keyring::fingerprint);
+        let why = Superseded { epoch: theirs.epoch, at: *at, key };
         if self.lineage.overruled.contains(&theirs.epoch) {
             return None;
         }
@@ -275,10 +277,10 @@ impl Succession {
             ancestors: lineage.ancestors.clone(),
             renewal: lineage.renewal,
             stage: lineage.stage,
-            is_sealed: self.is_sealed,
+            is_sealed: self.keys.is_some(),
             leader: raft.leader(),
             members: raft.configuration().members.iter().map(|it| it.member.id).collect(),
-            listed_at: lineage.listed.filter(|_| self.is_sealed).map(|(_, date)| date),
+            listed_at: lineage.listed.filter(|_| self.keys.is_some()).map(|(_, date)| date),
         }
     }
 
