@@ -18,10 +18,9 @@ crate::excuses! {
          has seen. Runs with witnesses have no wrong directories",
         "no other server can get the witness's vote";
     LAST_FOUNDER:
-        "the last founder with data keeps its disk. A witness counts as one only if the cluster \
-         cannot grow",
-        "blank founders form a second cluster, and a witness that knows no later member follows \
-         them";
+        "the last founder with data keeps its disk. A witness or an empty log counts only if the \
+         cluster cannot grow",
+        "blank founders form a second cluster, and a node that knows no later member follows them";
     FIRST_CONFIGURATION:
         "no founder loses its disk while the first configuration is in flight, unless a majority \
          has stored the epoch",

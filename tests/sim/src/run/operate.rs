@@ -173,9 +173,10 @@ impl Run {
     /// The founders must also not all be blank at once, or they would form a new cluster.
     pub(super) fn may_lose(&self, node: usize) -> bool {
         let holds = |place: usize| {
-            let hard = self.disks[place].0.borrow().durable().hard;
-            let is_sure = !self.plan.is_witness(place) || self.hosts.len() == self.plan.founders;
-            place != node && is_sure && hard.is_some_and(|hard| hard.epoch.0 != 0)
+            let disk = self.disks[place].0.borrow();
+            let has_log = !self.plan.is_witness(place) && disk.durable().last().index > Index::ZERO;
+            let is_sure = has_log || self.hosts.len() == self.plan.founders;
+            place != node && is_sure && disk.durable().hard.is_some_and(|hard| hard.epoch.0 != 0)
         };
         let is_founder = node < self.plan.founders;
         if excuses::LAST_FOUNDER.covers(is_founder && !(0..self.plan.founders).any(holds)) {
