@@ -49,19 +49,19 @@ pub fn run(arguments: &ResumeArguments) -> io::Result<()> {
 }
 
 fn check_stopped(Superseded { epoch, at, key: used }: Superseded) -> io::Result<()> {
-    // It would ignore the question, and pass for stopped.
-    if used != key::keys().map_or(0, Keyring::fingerprint) {
-        let advice = if used == 0 { "use no key" } else { "pass the --key-file that the node had" };
-        return Err(io::Error::other(format!(
-            "cannot ask whether the other cluster still runs at {at}: {advice}, or pass \
-             --ignore-running once that cluster is stopped; nothing was changed"
-        )));
-    }
     let statuses = key::session(&[server(at)])?.statuses_at([at], ANSWER_LIMIT);
-    statuses.iter().all(|(_, status)| status.epoch != epoch).ok_or_else(|| {
-        io::Error::other(format!(
+    if statuses.iter().any(|(_, status)| status.epoch == epoch) {
+        return Err(io::Error::other(format!(
             "the other cluster still runs at {at}, so both would serve: stop its nodes, or pass \
              --ignore-running; nothing was changed"
+        )));
+    }
+    // It ignores a question with a wrong key, so its silence would prove nothing.
+    (used == key::keys().map_or(0, Keyring::fingerprint)).ok_or_else(|| {
+        let advice = if used == 0 { "use no key" } else { "pass the --key-file that the node had" };
+        io::Error::other(format!(
+            "cannot tell whether the other cluster still runs at {at}: {advice}, or pass \
+             --ignore-running once that cluster is stopped; nothing was changed"
         ))
     })
 }
