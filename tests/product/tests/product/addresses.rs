@@ -3,8 +3,8 @@
 use coracle::{Address, Key};
 use coracle_product::{Entry, Naming, Program, Sim, Spec};
 use coracle_server::Keyring;
+use coracle_server::internal::address::encode;
 
-use crate::removal::{remove, until_removed};
 use crate::{
     SECOND, hand_to, set, slow_elections, status, two_and_a_witness, until_leader, until_voters,
 };
@@ -87,34 +87,29 @@ fn a_follower_with_stale_options_wins_a_transfer() {
     });
 }
 
-/// Runs a scenario with one server that listens on all interfaces, and so does not know its address.
-fn without_an_address(script: fn(&Sim, Spec)) {
+/// A lone server that listens on all interfaces does not know its address.
+#[test]
+fn the_list_of_a_server_without_an_address_is_current() {
     for naming in [Naming::Wildcard, Naming::Debian] {
         Sim::test(move |sim| {
-            let spec = Spec { naming, ..Spec::default() };
-            sim.cluster(1, &spec);
-            script(sim, spec);
+            sim.cluster(1, &Spec { naming, ..Spec::default() });
+            assert!(sim.client(&[1]).session().listing(SECOND).unwrap().is_current);
             assert_eq!(sim.members_at(1)[0].address, Address::EMPTY);
         });
     }
 }
 
 #[test]
-fn the_list_of_a_server_without_an_address_is_current() {
-    without_an_address(|sim, _| {
-        assert!(sim.client(&[1]).session().listing(SECOND).unwrap().is_current);
-    });
-}
-
-#[test]
-fn a_removed_node_ends_although_its_leader_has_no_address() {
-    without_an_address(|sim, spec| {
-        let entry = Entry::Joins { via: vec![1], is_voter: true };
-        sim.start(sim.install(Spec { program: Program::Witness, entry, ..spec }));
-        until_voters(sim, &[1, 2]);
-        remove(sim, 2);
-        // The restart makes the server forget the witness, and so its route to it.
-        (1..=2).for_each(|id| sim.start(id));
-        until_removed(sim, 2);
-    });
+fn a_server_lists_its_address_as_soon_as_a_learner_has_joined() {
+    for naming in [Naming::Wildcard, Naming::Debian] {
+        Sim::test(move |sim| {
+            let spec = Spec { naming, ..Spec::default() };
+            sim.cluster(1, &spec);
+            let entry = Entry::Joins { via: vec![1], is_voter: false };
+            sim.start(sim.install(Spec { entry, ..spec }));
+            sim.until("it has joined", || sim.members_at(1).len() == 2);
+            sim.sleep(SECOND / 10);
+            assert_eq!(sim.members_at(1)[0].address, encode(sim.address(1)));
+        });
+    }
 }

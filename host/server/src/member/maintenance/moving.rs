@@ -37,7 +37,7 @@ pub struct Moving {
     last_own_address: Option<SocketAddr>,
     /// The last configuration that `last_own_address` was checked against.
     checked: Index,
-    /// The last configuration that was found to list this member without an address.
+    /// The last configuration that was found to list this member without a usable address.
     unplaced_in: Index,
     /// Looks up again the name that it advertises.
     names: Names,
@@ -137,11 +137,12 @@ impl Moving {
         has_moved.then(|| places.collect())
     }
 
-    /// Whether another configuration has settled without this member's address, as that of a founder
-    /// that listens on all interfaces does. A leader that has joined later cannot reach it until then.
+    /// Whether another configuration has settled that does not tell other machines where this member is.
+    /// A founder that listens on all interfaces starts like that, and a later leader could not reach it.
     fn is_newly_unplaced<M: StateMachine>(&mut self, node: &HostNode<M>) -> bool {
         let configuration = node.raft().configuration();
-        let is_unplaced = |it: &Member| it.address == Address::EMPTY;
+        let is_provisional = |at: SocketAddr| at.ip().is_loopback() && self.own.needs_discovery();
+        let is_unplaced = |it: &Member| place(&it.address).is_none_or(is_provisional);
         let is_new = configuration.index != self.unplaced_in
             && configuration.find(node.raft().member()).is_some_and(is_unplaced)
             && can_change(node)
@@ -219,7 +220,10 @@ impl Moving {
         let raft = node.raft();
         let configuration = raft.configuration();
         let named = configuration.find(raft.member());
-        self.address = self.find(named.and_then(|named| place(&named.address)), contacts, network);
+        let stated = named.and_then(|named| place(&named.address));
+        let listed = configuration.members.iter().filter(|it| it.member.id != raft.member().id);
+        let listed = listed.filter_map(|it| place(&it.address));
+        self.address = self.find(stated, listed, contacts, network);
         let named = named.filter(|_| can_change(node))?;
         let own = self.address.filter(|own| encode(*own) != named.address);
         // A witness has no configuration in which it could find its old address.
@@ -251,10 +255,11 @@ impl Moving {
         }
     }
 
-    /// Where this member is, given what the log states.
+    /// Where this member is, given what the log states for it and for the others.
     fn find(
         &mut self,
         stated: Option<SocketAddr>,
+        listed: impl Iterator<Item = SocketAddr> + Clone,
         contacts: &Contacts,
         network: &dyn Network,
     ) -> Option<SocketAddr> {
@@ -267,7 +272,7 @@ impl Moving {
                 return Some(stated);
             }
         }
-        self.own.toward(contacts.addresses(), contacts.has_lost(), network)
+        self.own.toward(contacts.addresses().chain(listed), contacts.has_lost(), network)
     }
 
     /// Asks the leader to record a member's address.
