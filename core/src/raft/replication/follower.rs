@@ -44,6 +44,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             Some(_) | None if append.run.is_empty() && self.has_incoming_snapshot() => {
                 return self.queue_chunk_reply(peer, number);
             }
+            // The append before this heartbeat has arrived, but did not fit. If a rejection replaced
+            // our reply to it, the leader would conclude that the path loses large datagrams.
+            #[cfg(feature = "alloc")]
+            Some(_) | None
+                if append.run.is_empty()
+                    && self.log.was_full()
+                    && let Some(echo) = self.pending_ack(peer) =>
+            {
+                return self.queue_ack(peer, echo, Index::ZERO);
+            }
             // Reject it. The hint is our last entry that could match, so the leader can skip whole
             // terms.
             Some(_) | None => {
@@ -113,6 +123,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     fn has_pending_rejection(&self, peer: usize) -> bool {
         let waiting = self.links.get(peer).and_then(|link| link.pending_reply);
         matches!(waiting, Some(PendingReply::Mismatch { .. }))
+    }
+
+    /// The datagram that our unsent acknowledgement answers.
+    #[cfg(feature = "alloc")]
+    fn pending_ack(&self, peer: usize) -> Option<u64> {
+        let waiting = self.links.get(peer)?.pending_reply?;
+        if let PendingReply::Matched { echo, .. } = waiting { Some(echo) } else { None }
     }
 
     /// Queues an acknowledgement, which is sent once the log is durable up to `awaited_index`.
