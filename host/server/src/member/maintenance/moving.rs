@@ -141,7 +141,7 @@ impl Moving {
     /// A founder that listens on all interfaces starts like that, and a later leader could not reach it.
     fn is_newly_unplaced<M: StateMachine>(&mut self, node: &HostNode<M>) -> bool {
         let configuration = node.raft().configuration();
-        let is_provisional = |at: SocketAddr| at.ip().is_loopback() && self.own.needs_discovery();
+        let is_provisional = |at: SocketAddr| at.ip().is_loopback() && !self.is_on_loopback();
         let is_unplaced = |it: &Member| place(&it.address).is_none_or(is_provisional);
         let is_new = configuration.index != self.unplaced_in
             && configuration.find(node.raft().member()).is_some_and(is_unplaced)
