@@ -50,7 +50,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             Some(_) | None
                 if append.run.is_empty()
                     && self.log.was_full()
-                    && let Some(echo) = self.pending_ack(peer) =>
+                    && let Some(echo) = self.unanswered_before(peer, number) =>
             {
                 return self.queue_ack(peer, echo, Index::ZERO);
             }
@@ -125,11 +125,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         matches!(waiting, Some(PendingReply::Mismatch { .. }))
     }
 
-    /// The datagram that our unsent acknowledgement answers.
+    /// The datagram before `number` that still needs its acknowledgement. One that has long been
+    /// waiting for the disk does not count, or a stalled disk would keep us from answering others.
     #[cfg(feature = "alloc")]
-    fn pending_ack(&self, peer: usize) -> Option<u64> {
+    fn unanswered_before(&self, peer: usize, number: u64) -> Option<u64> {
         let waiting = self.links.get(peer)?.pending_reply?;
-        if let PendingReply::Matched { echo, .. } = waiting { Some(echo) } else { None }
+        let PendingReply::Matched { echo, awaited_index, .. } = waiting else { return None };
+        (awaited_index == Index::ZERO || echo.saturating_add(1) == number).then_some(echo)
     }
 
     /// Queues an acknowledgement, which is sent once the log is durable up to `awaited_index`.

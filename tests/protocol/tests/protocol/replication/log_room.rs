@@ -87,21 +87,24 @@ fn compaction_is_due_once_half_of_the_bytes_or_of_the_slots_are_used() {
 #[cfg(feature = "alloc")]
 #[test]
 fn an_append_that_does_not_fit_is_answered_despite_the_heartbeat_behind_it() {
-    use crate::support::harness::{append, at};
+    use crate::support::harness::{Persisting, append, at};
 
-    let mut bench = Bench::stored(Large::limited(640, 16), voters(3), 1, None, &[1]);
-    for _append in 0..20 {
+    for persisting in [Persisting::AtOnce, Persisting::Submitted] {
+        let mut bench = Bench::stored(Large::limited(640, 16), voters(3), 1, None, &[1]);
+        bench.persisting = persisting;
+        for _append in 0..3 {
+            let last = bench.raft.last();
+            let run = bench.run(last.index.0 + 1, &[1; 8]);
+            bench.answers(ONE, append(1, last, 0, run.bytes()));
+        }
         let last = bench.raft.last();
-        let run = bench.run(last.index.0 + 1, &[1]);
-        bench.answers(ONE, append(1, last, 0, run.bytes()));
+        let (run, beyond) = (bench.run(last.index.0 + 1, &[1]), at(1, last.index.0 + 1));
+        let number = bench.hears(ONE, append(1, last, 0, run.bytes()));
+        let sent = bench.answers(ONE, append(1, beyond, 0, &[]));
+        assert_eq!(bench.raft.last(), last);
+        assert_eq!(sent.append_reply_to(ONE).unwrap().echo, number);
+        // The next heartbeat gets a reply of its own, which reads need.
+        let sent = bench.answers(ONE, append(1, beyond, 0, &[]));
+        assert_eq!(sent.append_reply_to(ONE).unwrap().echo, number + 2);
     }
-    let last = bench.raft.last();
-    let (run, beyond) = (bench.run(last.index.0 + 1, &[1]), at(1, last.index.0 + 1));
-    let number = bench.hears(ONE, append(1, last, 0, run.bytes()));
-    let sent = bench.answers(ONE, append(1, beyond, 0, &[]));
-    assert_eq!(bench.raft.last(), last);
-    assert_eq!(sent.append_reply_to(ONE).unwrap().echo, number);
-    // The next heartbeat is rejected as usual.
-    let sent = bench.answers(ONE, append(1, beyond, 0, &[]));
-    assert_eq!(sent.append_reply_to(ONE).unwrap().echo, number + 2);
 }
